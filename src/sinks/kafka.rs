@@ -22,7 +22,7 @@ use std::time::Duration;
 use rdkafka::config::ClientConfig;
 use rdkafka::error::KafkaError;
 use rdkafka::message::{Header, OwnedHeaders};
-use rdkafka::producer::{FutureRecord, Producer as _};
+use rdkafka::producer::{BaseRecord, Producer as _};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use xxhash_rust::xxh3::xxh3_128;
@@ -30,7 +30,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::checkpoint::machine_id::machine_id;
 use crate::config::units::Size;
 use crate::config::{Diags, Settings, secret_masking};
-use crate::event::{BoxFuture, Event, EventId, EventKey, NO_TIME, Schema};
+use crate::event::{BoxFuture, Event, EventId, EventKey, NO_TIME, Nanos, Schema, unix_now};
 use crate::net::kafka::{BrokerOutage, TokenSource, client_config, describe_cluster};
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::RequestBody;
@@ -41,6 +41,7 @@ use crate::output::{AnySink, Chunk, FrameResult, Rejection, SendError, SinkKind}
 use crate::text::ndjson::hex_digits;
 use crate::text::template::Template;
 
+mod delivery_reports;
 mod producer;
 mod record_header;
 mod transaction;
@@ -62,7 +63,7 @@ const TOPIC_CREATION_WAIT_MS: &str = "5000";
 
 /// A record whose time is further ahead gets the present as its timestamp, because Kafka 4 rejects one that is over an
 /// hour ahead of the broker. Its value keeps the event's own time.
-const MAX_TIME_AHEAD: crate::event::Nanos = 30 * crate::event::MINUTE;
+const MAX_TIME_AHEAD: Nanos = 30 * crate::event::MINUTE;
 
 /// Registry entry for this sink.
 pub const KIND: SinkKind = SinkKind {
@@ -143,7 +144,7 @@ fn largest() -> Size {
 }
 
 /// A librdkafka record and the id that tracks it.
-type TrackedRecord<'p> = (EventId, FutureRecord<'p, [u8], [u8]>);
+type TrackedRecord<'p> = (EventId, BaseRecord<'p, [u8], [u8]>);
 
 type RequestResult = Result<SinkResponse, RequestError>;
 
@@ -501,10 +502,11 @@ fn records<'p>(
     frames: impl Iterator<Item = RequestFrame<'p>>,
     is_overtaken: impl Fn(EventId) -> bool,
 ) -> Result<std::vec::IntoIter<TrackedRecord<'p>>, RequestError> {
+    let now = unix_now();
     let mut records = Vec::new();
     for frame in frames {
         let id = message_id(&frame);
-        let Some(record) = record(&frame, is_overtaken(id)) else {
+        let Some(record) = record(&frame, is_overtaken(id), now) else {
             return Err(RequestError::Rejected {
                 status: None,
                 reason: "cannot decode the record's topic".to_owned(),
@@ -517,7 +519,11 @@ fn records<'p>(
 
 /// Converts a frame to a librdkafka record, without its sequence number if later ones are already stored. Returns
 /// `None` if the frame header is corrupt.
-fn record<'p>(frame: &RequestFrame<'p>, is_overtaken: bool) -> Option<FutureRecord<'p, [u8], [u8]>> {
+fn record<'p>(
+    frame: &RequestFrame<'p>,
+    is_overtaken: bool,
+    now: Nanos,
+) -> Option<BaseRecord<'p, [u8], [u8]>> {
     let head = record_header::read(frame.header)?;
     let mut headers = OwnedHeaders::new_with_capacity(head.headers.len() + 4);
     if let Some(id) = frame.frame.id {
@@ -536,12 +542,11 @@ fn record<'p>(frame: &RequestFrame<'p>, is_overtaken: bool) -> Option<FutureReco
     for (key, value) in &head.headers {
         headers = headers.insert(Header { key, value: Some(*value) });
     }
-    let mut record = FutureRecord::to(head.topic).payload(frame.body).headers(headers);
+    let mut record = BaseRecord::to(head.topic).payload(frame.body).headers(headers);
     if !head.key.is_empty() {
         record = record.key(head.key);
     }
     if frame.frame.time != NO_TIME && frame.frame.time > 0 {
-        let now = crate::event::unix_now();
         let time = if frame.frame.time - now > MAX_TIME_AHEAD { now } else { frame.frame.time };
         record = record.timestamp(time / 1_000_000);
     }

@@ -10,12 +10,12 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Mutex, MutexGuard};
 use std::time::Duration;
 
-use futures_util::FutureExt as _;
 use rdkafka::config::ClientConfig;
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
-use rdkafka::producer::{DeliveryFuture, FutureProducer, FutureRecord, Producer as _};
+use rdkafka::producer::{BaseRecord, Producer as _, ThreadedProducer};
 use rustc_hash::FxHashSet;
 
+use super::delivery_reports::{ReportReceiver, ReportSender, RequestReports};
 use crate::event::EventId;
 use crate::net::kafka::{BrokerOutage, ConnectError};
 use crate::output::network_sink::RequestError;
@@ -28,7 +28,7 @@ const QUEUE_FULL_BACKOFF: Duration = Duration::from_millis(5);
 const OUTAGE_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The producer type of this sink.
-pub type Producer = FutureProducer<BrokerOutage>;
+pub type Producer = ThreadedProducer<BrokerOutage>;
 
 impl From<ConnectError> for RequestError {
     fn from(ConnectError { reason, is_denied }: ConnectError) -> RequestError {
@@ -41,7 +41,7 @@ impl From<ConnectError> for RequestError {
 
 /// State of a message that an earlier attempt enqueued.
 enum MessageState {
-    InFlight(DeliveryFuture),
+    InFlight(ReportReceiver),
     Stored,
 }
 
@@ -134,29 +134,19 @@ impl ProducerSession {
     /// in-flight messages.
     pub async fn send<'r>(
         &self,
-        records: impl Iterator<Item = (EventId, FutureRecord<'r, [u8], [u8]>)>,
+        records: impl ExactSizeIterator<Item = (EventId, BaseRecord<'r, [u8], [u8]>)>,
     ) -> Result<Vec<MessageResult>, RequestError> {
-        let mut waiting = PendingMessages { session: self, all: Vec::new(), ended: false };
+        let mut waiting =
+            PendingMessages { session: self, all: Vec::with_capacity(records.len()), ended: false };
+        let reports = RequestReports::new(records.len());
         let enqueue_guard = self.enqueue_lock.lock().await;
-        for (id, mut record) in records {
+        for (at, (id, record)) in records.enumerate() {
             let earlier =
                 Some(self.carried_over()).filter(|all| !all.is_empty()).and_then(|mut all| all.remove(&id));
             let state = match earlier {
-                Some(MessageState::InFlight(future)) => DeliveryState::InFlight(future),
+                Some(MessageState::InFlight(report)) => DeliveryState::InFlight(report),
                 Some(MessageState::Stored) => DeliveryState::Done(MessageResult::Stored),
-                None => loop {
-                    match self.handle.send_result(record) {
-                        Ok(future) => break DeliveryState::InFlight(future),
-                        Err((error, back)) if code(&error) == Some(RDKafkaErrorCode::QueueFull) => {
-                            record = back;
-                            if let Some(error) = self.outage.current() {
-                                return Err(error.into());
-                            }
-                            tokio::time::sleep(QUEUE_FULL_BACKOFF).await;
-                        }
-                        Err((error, _)) => break DeliveryState::Done(classify_error(&error)),
-                    }
-                },
+                None => self.enqueue(record, reports.channel(at)).await?,
             };
             waiting.all.push((id, state));
         }
@@ -172,16 +162,34 @@ impl ProducerSession {
         Ok(results.collect())
     }
 
-    /// Converts a delivery report to a result. A success ends an outage.
-    fn handle_report(&self, report: <DeliveryFuture as Future>::Output) -> MessageResult {
-        match report {
-            Ok(Ok(_)) => {
-                self.outage.clear();
-                MessageResult::Stored
+    /// Passes a record to librdkafka, waiting while its queue is full.
+    async fn enqueue(
+        &self,
+        record: BaseRecord<'_, [u8], [u8]>,
+        (delivery_opaque, report): (Box<ReportSender>, ReportReceiver),
+    ) -> Result<DeliveryState, RequestError> {
+        let BaseRecord { topic, partition, payload, key, timestamp, headers, .. } = record;
+        let mut record = BaseRecord { topic, partition, payload, key, timestamp, headers, delivery_opaque };
+        loop {
+            match self.handle.send(record) {
+                Ok(()) => return Ok(DeliveryState::InFlight(report)),
+                Err((error, back)) if code(&error) == Some(RDKafkaErrorCode::QueueFull) => record = back,
+                Err((error, _)) => return Ok(DeliveryState::Done(classify_error(&error))),
             }
-            Ok(Err((error, _))) => MessageResult::from_delivery_error(&error, self.has_single_batches),
-            Err(_) => MessageResult::Fatal("the producer has shut down".to_owned()),
+
+            if let Some(error) = self.outage.current() {
+                return Err(error.into());
+            }
+            tokio::time::sleep(QUEUE_FULL_BACKOFF).await;
         }
+    }
+
+    /// The result of a message, if its report has arrived.
+    fn result_of(&self, report: &ReportReceiver) -> Option<MessageResult> {
+        Some(match report.get()? {
+            Ok(()) => MessageResult::Stored,
+            Err(error) => MessageResult::from_delivery_error(error, self.has_single_batches),
+        })
     }
 
     fn overtaken(&self) -> MutexGuard<'_, HashSet<EventId>> {
@@ -253,7 +261,7 @@ struct PendingMessages<'s> {
 }
 
 enum DeliveryState {
-    InFlight(DeliveryFuture),
+    InFlight(ReportReceiver),
     Done(MessageResult),
 }
 
@@ -261,14 +269,13 @@ impl PendingMessages<'_> {
     /// Awaits one delivery report, or fails on a broker outage.
     async fn wait(&mut self, at: usize) -> Result<(), RequestError> {
         loop {
-            let DeliveryState::InFlight(future) = &mut self.all[at].1 else { return Ok(()) };
-            // Reports arrive by the batch, so most need no timer.
-            let report = match future.now_or_never() {
-                Some(report) => Ok(report),
-                None => tokio::time::timeout(OUTAGE_POLL_INTERVAL, future).await,
-            };
-            if let Ok(report) = report {
-                self.all[at].1 = DeliveryState::Done(self.session.handle_report(report));
+            let DeliveryState::InFlight(report) = &self.all[at].1 else { return Ok(()) };
+            if report.get().is_none() {
+                _ = tokio::time::timeout(OUTAGE_POLL_INTERVAL, report.wait()).await;
+            }
+
+            if let Some(result) = self.session.result_of(report) {
+                self.all[at].1 = DeliveryState::Done(result);
             } else if let Some(error) = self.session.outage.current() {
                 return Err(error.into());
             } else if self.session.is_transactional {
@@ -281,10 +288,10 @@ impl PendingMessages<'_> {
     fn abandon_failed_transaction(&mut self) {
         let mut has_failed = false;
         for (_, state) in &mut self.all {
-            if let DeliveryState::InFlight(future) = state
-                && let Some(report) = future.now_or_never()
+            if let DeliveryState::InFlight(report) = state
+                && let Some(result) = self.session.result_of(report)
             {
-                *state = DeliveryState::Done(self.session.handle_report(report));
+                *state = DeliveryState::Done(result);
             }
             has_failed |= matches!(state, DeliveryState::Done(result) if *result != MessageResult::Stored);
         }
@@ -307,8 +314,11 @@ impl Drop for PendingMessages<'_> {
         let mut carried_over = self.session.carried_over();
         for (id, state) in self.all.drain(..) {
             match state {
-                DeliveryState::InFlight(future) => {
-                    drop(carried_over.insert(id, MessageState::InFlight(future)))
+                DeliveryState::InFlight(report) if report.get().is_some_and(Result::is_ok) => {
+                    drop(carried_over.insert(id, MessageState::Stored))
+                }
+                DeliveryState::InFlight(report) => {
+                    drop(carried_over.insert(id, MessageState::InFlight(report)))
                 }
                 DeliveryState::Done(MessageResult::Stored) => {
                     drop(carried_over.insert(id, MessageState::Stored))

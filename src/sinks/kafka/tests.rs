@@ -31,7 +31,7 @@ fn chunk(sink: &dyn NetworkSink, epoch: u64, first_pending: Option<EventKey>) ->
     chunk
 }
 
-fn headers(record: &FutureRecord<'_, [u8], [u8]>) -> BTreeMap<String, String> {
+fn headers(record: &BaseRecord<'_, [u8], [u8]>) -> BTreeMap<String, String> {
     let headers = record.headers.as_ref().unwrap();
     let text = |value: Option<&[u8]>| String::from_utf8(value.unwrap_or_default().to_vec()).unwrap();
     headers.iter().map(|header| (header.key.to_owned(), text(header.value))).collect()
@@ -43,7 +43,7 @@ fn a_record_has_topic_key_headers_time_and_json() {
         built("{brokers: ['b:1'], topic: 'logs.{deployment}', headers: {team: 'of {level}'}}").unwrap();
     let request = Request::from_chunk(chunk(sink.as_ref(), 5, None));
     let pieces: Vec<_> = request.iter_frames().collect();
-    let first = record(&pieces[0], false).unwrap();
+    let first = record(&pieces[0], false, TIME).unwrap();
     assert_eq!(
         (first.topic, first.key, first.timestamp),
         ("logs.mcp-a", Some(&b"mcp-a"[..]), Some(TIME / 1_000_000))
@@ -54,7 +54,7 @@ fn a_record_has_topic_key_headers_time_and_json() {
         (&"slow".into(), &"WARN".into(), &"mcp-a".into())
     );
     assert!(!first.payload.unwrap().ends_with(b"\n"));
-    let (own, other) = (headers(&first), headers(&record(&pieces[1], false).unwrap()));
+    let (own, other) = (headers(&first), headers(&record(&pieces[1], false, TIME).unwrap()));
     assert_eq!((&own["team"][..], &own["mcpp-seq"][..], &other["mcpp-seq"][..]), ("of WARN", "1.0", "2.0"));
     assert_eq!(own["mcpp-id"], pieces[0].frame.id.unwrap().to_string());
     assert_ne!(own["mcpp-id"], other["mcpp-id"]);
@@ -73,7 +73,7 @@ fn sequence_numbers_are_sent_only_when_meaningful() {
         let request = Request::from_chunk(chunk(sink.as_ref(), epoch, owed));
         let with: Vec<bool> = request
             .iter_frames()
-            .map(|piece| headers(&record(&piece, false).unwrap()).contains_key("mcpp-seq"))
+            .map(|piece| headers(&record(&piece, false, TIME).unwrap()).contains_key("mcpp-seq"))
             .collect();
         assert_eq!(with, notices, "{epoch} {owed:?}");
     }
@@ -84,7 +84,7 @@ fn overtaken_record_has_no_sequence_number() {
     let sink = built("{brokers: ['b:1'], topic: t}").unwrap();
     let request = Request::from_chunk(chunk(sink.as_ref(), 5, None));
     let names: Vec<String> =
-        headers(&record(&request.iter_frames().next().unwrap(), true).unwrap()).into_keys().collect();
+        headers(&record(&request.iter_frames().next().unwrap(), true, TIME).unwrap()).into_keys().collect();
     assert_eq!(names, ["mcpp-id"]);
 }
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rdkafka::error::{KafkaError, RDKafkaErrorCode};
-use rdkafka::producer::{FutureRecord, Producer as _};
+use rdkafka::producer::{BaseRecord, Producer as _};
 use tokio::task::JoinHandle;
 
 use crate::event::EventId;
@@ -54,7 +54,7 @@ pub struct TransactionState {
 pub async fn send<'r>(
     session: &Arc<ProducerSession>,
     state: &mut TransactionState,
-    records: impl Iterator<Item = (EventId, FutureRecord<'r, [u8], [u8]>)>,
+    records: impl Iterator<Item = (EventId, BaseRecord<'r, [u8], [u8]>)>,
 ) -> Result<Vec<MessageResult>, RequestError> {
     state.finish_call(session).await?;
     if !state.initialized {
