@@ -20,6 +20,7 @@ use crate::expr::prefilter::{PushdownHint, StageLiterals};
 use std::sync::Arc;
 
 mod accumulator;
+mod deferred_events;
 mod distinct_count;
 mod function;
 mod group_key;
@@ -29,6 +30,7 @@ mod settings;
 mod window;
 
 pub(crate) use accumulator::{Accumulator, AccumulatorKind};
+use deferred_events::DeferredEvents;
 pub(crate) use function::AggregateFunction;
 use group_key::GroupKey;
 pub(crate) use group_key::{as_number, owned_value};
@@ -52,6 +54,12 @@ const MAX_DELTA_PANES: usize = 20_000;
 
 /// The same threshold for bytes of retained events.
 const MAX_DELTA_RETAINED_BYTES: usize = 1 << 20;
+
+/// A batch counts this many groups, and defers the events of further ones.
+const MAX_BATCH_GROUPS: usize = 64;
+
+/// A delta counts its deferred events once it has more.
+const MAX_DEFERRED_EVENTS: usize = 8192;
 
 /// Plausible event times: 1970 to 2116.
 const VALID_TIMES: std::ops::Range<Nanos> = 0..1 << 62;
@@ -102,6 +110,7 @@ fn accumulator_for(column: &AggregateFunction) -> (AccumulatorKind, Option<(Fiel
 #[derive(Debug, Default)]
 pub struct PartialAggregate {
     windows: Windows,
+    deferred: DeferredEvents,
     /// Events that are late according to their own partition's watermark.
     late: Windows,
     rejected: u64,
@@ -143,6 +152,31 @@ impl Aggregate {
         let shape = self.rules.kind;
         let is_tumbling = matches!(shape, WindowKind::Grid { .. }) && !shape.overlaps();
         is_tumbling && watermark != NO_TIME && closes_at <= watermark.saturating_sub(self.lateness)
+    }
+
+    /// Reads an event's input for each accumulator.
+    fn read_inputs(&self, batch: &Batch, at: usize, inputs: &mut Vec<Option<OwnedValue>>) {
+        inputs.clear();
+        inputs.extend(self.rules.accumulators.iter().zip(&self.inputs).map(|(kind, source)| {
+            match source {
+                // A synthetic event only adds detail to one that was already counted.
+                None if batch.rows[at].flags.has(RowFlags::EMITTED) => None,
+                None => Some(OwnedValue::Int(1)),
+                Some((field, name)) => owned_value(batch.value_named(at, *field, name))
+                    .map(|value| if kind.wants_numbers() { as_number(value) } else { value }),
+            }
+        }));
+    }
+
+    /// Counts a delta's deferred events: in `total` if none of their windows has closed, otherwise in the delta.
+    fn count_deferred(&self, delta: &mut PartialAggregate, mut total: Option<&mut OpenWindows>) {
+        for (key, order @ (time, _), inputs) in std::mem::take(&mut delta.deferred).iter() {
+            let windows = match &mut total {
+                Some(total) if time >= total.closed => &mut total.windows,
+                _ => &mut delta.windows,
+            };
+            delta.rejected += u64::from(!windows.pane_mut(&self.rules, time, key).add(order, inputs));
+        }
     }
 
     fn event(&self, key: &str, window: &Window, late: Option<u64>) -> EmittedEvent {
@@ -189,6 +223,7 @@ impl Reducer for Aggregate {
 
     fn absorb(&self, delta: &mut PartialAggregate, batch: &Batch) {
         let mut key = String::new();
+        let mut inputs = Vec::new();
         let bound = self.late.forwards().then(|| self.bounds.newest());
         let mut watermark = PartitionWatermark {
             latest: batch.watermark,
@@ -213,31 +248,21 @@ impl Reducer for Aggregate {
             self.by.write(batch, at, &mut key);
             let closes_at = self.rules.kind.close_time_for(time);
             let is_late = self.has_passed(watermark.late_cutoff(batch.read_at), closes_at);
+            let is_retained = bound.as_ref().is_some_and(|line| is_late || line.may_miss(closes_at));
+            self.read_inputs(batch, at, &mut inputs);
+            if !is_late && !is_retained && delta.windows.would_exceed(MAX_BATCH_GROUPS, &key) {
+                delta.deferred.push(&key, (time, row.key.seq), &mut inputs);
+                continue;
+            }
+
             let windows = if is_late { &mut delta.late } else { &mut delta.windows };
             let pane = windows.pane_mut(&self.rules, time, &key);
-            pane.events += 1;
-            if bound.as_ref().is_some_and(|line| is_late || line.may_miss(closes_at)) {
+            delta.rejected += u64::from(!pane.add((time, row.key.seq), &inputs));
+            if is_retained {
                 let retained = LateEvent::from_row(batch, at);
                 delta.retained_bytes += retained.event.size();
                 pane.retained.push(retained);
             }
-            let mut rejected = false;
-            for ((kind, cell), source) in
-                self.rules.accumulators.iter().zip(&mut pane.cells).zip(&self.inputs)
-            {
-                let value = match source {
-                    // A synthetic event only adds detail to one that was already counted.
-                    None if row.flags.has(RowFlags::EMITTED) => continue,
-                    None => OwnedValue::Int(1),
-                    Some((field, name)) => match owned_value(batch.value_named(at, *field, name)) {
-                        Some(value) if kind.wants_numbers() => as_number(value),
-                        Some(value) => value,
-                        None => continue,
-                    },
-                };
-                rejected |= !cell.add((time, row.key.seq), &value);
-            }
-            delta.rejected += u64::from(rejected);
         }
         delta.bound = min_bound(delta.bound.take(), bound);
     }
@@ -248,6 +273,11 @@ impl Reducer for Aggregate {
         into.bound = min_bound(into.bound.take(), from.bound.take());
         into.windows.merge(&self.rules, std::mem::take(&mut from.windows), None);
         into.late.merge(&self.rules, std::mem::take(&mut from.late), None);
+
+        into.deferred.append(&mut from.deferred);
+        if into.deferred.len() > MAX_DEFERRED_EVENTS {
+            self.count_deferred(into, None);
+        }
     }
 }
 
@@ -343,7 +373,8 @@ impl Aggregator for Aggregate {
         }
     }
 
-    fn add(&self, total: &mut OpenWindows, delta: PartialAggregate) {
+    fn add(&self, total: &mut OpenWindows, mut delta: PartialAggregate) {
+        self.count_deferred(&mut delta, Some(total));
         total.problems.rejected += delta.rejected;
         if self.late.keeps() {
             total.late.merge(&self.rules, delta.windows.partly_late(&self.rules, total.closed), None);

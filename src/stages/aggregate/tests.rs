@@ -386,3 +386,42 @@ fn names_in_saved_fingerprints_are_stable() {
         "[Count, Sum, Least, Greatest, First, Last, Different, Often, Percentiles]"
     );
 }
+
+#[test]
+fn deferred_events_give_the_same_windows() {
+    let fields = json!({ "n": "count", "sum": "sum(took)", "last": "last(took)", "p90": "p90(took)" });
+    let took = |at: usize| if at.is_multiple_of(50) { json!("no number") } else { json!(at) };
+    let lines =
+        Vec::from_iter((0..12_000).map(|at| json!({ "user": at * 7 % 501, "took": took(at) }).to_string()));
+    let lines = Vec::from_iter(lines.iter().map(String::as_str));
+
+    for window in [
+        json!({ "window": "1000s" }),
+        json!({ "window": "2000s", "every": "1000s" }),
+        json!({ "session": "100s" }),
+    ] {
+        let [counted, deferred] = [MAX_BATCH_GROUPS, 1000].map(|size| {
+            let mut settings =
+                json!({ "by": "user", "lateness": "0s", "fields": fields, "max_groups": 1000 });
+            settings.as_object_mut().unwrap().extend(window.as_object().unwrap().clone());
+            let aggregator = aggregator(settings);
+            let mut total = aggregator.restore(None);
+            let mut windows = Vec::new();
+
+            // The second pass is partly late.
+            for (count, watermark) in [(lines.len(), Some(1500)), (3000, None)] {
+                let mut delta = aggregator.new_delta();
+                for (at, lines) in lines[..count].chunks(size).enumerate() {
+                    let mut scratch = aggregator.new_delta();
+                    aggregator.absorb(&mut scratch, &records((at * size) as i64, lines));
+                    aggregator.merge(&mut delta, &mut scratch);
+                }
+                aggregator.add(&mut total, delta);
+                windows.extend(due(&*aggregator, &mut total, watermark));
+            }
+            let problems = aggregator.problems(&total);
+            (windows, problems.late, problems.rejected)
+        });
+        assert!(counted == deferred && counted.0.len() > 5000 && counted.2 == 300, "{window}");
+    }
+}

@@ -11,9 +11,9 @@ use std::sync::Arc;
 use rustc_hash::FxHashMap;
 use serde_json::{Map, Value as Json, json};
 
-use super::accumulator::{Accumulator, AccumulatorKind};
+use super::accumulator::{Accumulator, AccumulatorKind, EventOrder};
 use crate::event::{NO_TIME, Nanos};
-use crate::stages::aggregator::LateEvent;
+use crate::stages::aggregator::{LateEvent, OwnedValue};
 
 /// Maximum number of open panes. Above it, the oldest windows close early.
 const MAX_PANES: usize = 200_000;
@@ -110,6 +110,13 @@ impl Window {
         Window { start, end, events: 0, cells, retained: Vec::new() }
     }
 
+    /// Counts an event with an input for each accumulator. Returns `false` if one cannot use its input.
+    pub fn add(&mut self, order: EventOrder, inputs: &[Option<OwnedValue>]) -> bool {
+        self.events += 1;
+        let cells = self.cells.iter_mut().zip(inputs);
+        cells.fold(true, |all, (cell, input)| all & input.as_ref().is_none_or(|value| cell.add(order, value)))
+    }
+
     fn span(&self) -> (Nanos, Nanos) {
         (self.start, self.end)
     }
@@ -142,6 +149,11 @@ impl Windows {
     /// Number of events in all windows. An event in several windows counts once.
     pub fn events(&self) -> u64 {
         self.groups.values().flatten().map(|piece| piece.events).sum()
+    }
+
+    /// Whether `key` would be a new group beyond `limit`.
+    pub fn would_exceed(&self, limit: usize, key: &str) -> bool {
+        self.groups.len() >= limit && !self.groups.contains_key(key)
     }
 
     /// Returns the pane for an event's time and group, creating it if needed.
@@ -200,7 +212,9 @@ impl Windows {
         let at = met.start;
         for other in panes.drain(met.clone()) {
             // The merged pane cannot touch further panes, because a group's sessions are disjoint.
-            pane.merge(other);
+            // A merge copies its argument, and the older pane is usually the larger one.
+            let newer = std::mem::replace(&mut pane, other);
+            pane.merge(newer);
         }
         if met.is_empty() && matches!(rules.kind, WindowKind::Grid { .. }) && *key != *rules.overflow_key {
             *self.group_counts.entry(pane.start).or_default() += 1;
