@@ -15,7 +15,7 @@ use secret_patterns::SecretPatterns;
 pub fn mask_text(text: &str) -> String {
     static RULES: LazyLock<SecretPatterns> = LazyLock::new(|| SecretPatterns::new(false, Vec::new(), &[]));
     let (mut bytes, mut found) = (text.as_bytes().to_vec(), Vec::new());
-    mask::search(&RULES, &bytes, false, &mut UnescapedLayers::default(), &mut found);
+    mask::search(&RULES, &bytes, false, &|_| false, &mut UnescapedLayers::default(), &mut found);
     for (range, how) in mask::merge(&mut found, &mut Vec::new()) {
         mask::overwrite(&mut bytes[range], how);
     }

@@ -84,7 +84,7 @@ impl UnescapedLayers {
         last.clear();
         unescape_into(stored, last);
         for _ in 0..MAX_LAYERS {
-            match rules.prefilter(last) {
+            match rules.prefilter(last, &|_| true) {
                 SecretHint::None => return false,
                 SecretHint::Some => return true,
                 SecretHint::Escapes => {}
@@ -181,10 +181,11 @@ pub fn search(
     rules: &SecretPatterns,
     stored: &[u8],
     escaped: bool,
+    may_be_key: &dyn Fn(usize) -> bool,
     layers: &mut UnescapedLayers,
     found: &mut Vec<SecretSpan>,
 ) -> bool {
-    let clean = match rules.prefilter(stored) {
+    let clean = match rules.prefilter(stored, may_be_key) {
         SecretHint::None => true,
         SecretHint::Escapes => !layers.may_contain_secret(rules, stored),
         SecretHint::Some => false,

@@ -9,7 +9,9 @@ use regex::bytes::Regex;
 
 use super::literal_index::LiteralIndex;
 use super::secret_names;
-use super::secret_values::{Mask, ValueExtents, find_value, in_pem, in_url, looks_generated, name_around};
+use super::secret_values::{
+    Mask, ValueExtents, find_value, in_pem, in_url, is_in_sentence, looks_generated, name_around,
+};
 use crate::lexer::ansi::ESC;
 
 /// Flags for the rules that a literal triggers.
@@ -191,8 +193,8 @@ impl SecretPatterns {
         }
     }
 
-    /// Checks whether a text needs a full search.
-    pub fn prefilter(&self, text: &[u8]) -> SecretHint {
+    /// Checks whether a text needs a full search. `may_be_key` is asked whether an offset may be in a field's key.
+    pub fn prefilter(&self, text: &[u8], may_be_key: &dyn Fn(usize) -> bool) -> SecretHint {
         // A colour code may be inside a custom literal.
         let is_coloured = || self.has_patterns() && memchr::memchr(ESC, text).is_some();
         if self.searches_all || is_coloured() || self.email_rule(text).is_some() {
@@ -202,6 +204,7 @@ impl SecretPatterns {
         let found = self.literals.find(text, |hit, kind| {
             match SecretPatterns::rule_for(text, hit.start, kind) {
                 None => {}
+                Some(NAME) if is_in_sentence(text, &hit) && !may_be_key(hit.start) => {}
                 Some(ESCAPE) => suspicion = SecretHint::Escapes,
                 Some(_) => return ControlFlow::Break(()),
             }
@@ -319,7 +322,7 @@ mod tests {
     fn is_found(rules: &SecretPatterns, text: &str) -> bool {
         let mut found = false;
         rules.find(text.as_bytes(), &mut |_, _| found = true);
-        found && rules.prefilter(text.as_bytes()) == SecretHint::Some
+        found && rules.prefilter(text.as_bytes(), &|_| false) == SecretHint::Some
     }
 
     #[test]
@@ -329,7 +332,21 @@ mod tests {
         proptest::proptest!(crate::lexer::seeded(), |(token in tokens)| {
             assert!(is_found(&rules, &token) || !looks_generated(token.as_bytes()));
         });
-        assert_eq!(rules.prefilter(b"ACCESS trace cache_key=1"), SecretHint::None);
+        assert_eq!(
+            rules.prefilter(b"ACCESS trace cache_key=1 token refreshed", &|_| false),
+            SecretHint::None
+        );
+    }
+
+    #[test]
+    fn prefilter_skips_no_sentence_with_a_secret() {
+        let rules = SecretPatterns::new(false, Vec::new(), &["--pin".to_owned()]);
+        let word = r#"(| |"|--|x)(token|password|api key|--pin|is|hunter2)(| |  |=|: |" )"#;
+        proptest::proptest!(crate::lexer::seeded(), |(words in proptest::collection::vec(word, 1..4))| {
+            let text = words.concat();
+            rules.find(text.as_bytes(), &mut |_, _| assert!(is_found(&rules, &text)));
+        });
+        assert_eq!(rules.prefilter(br#"{"password hash":1}"#, &|at| at == 2), SecretHint::Some);
     }
 
     #[test]

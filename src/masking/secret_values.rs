@@ -91,6 +91,14 @@ pub fn name_around(text: &[u8], literal: Range<usize>) -> Range<usize> {
     start..end - trimmed
 }
 
+/// Whether a literal starts a word that another word follows, as in `token refreshed`. Such a name has no value.
+pub fn is_in_sentence(text: &[u8], literal: &Range<usize>) -> bool {
+    let rest = text[literal.end..].iter().take(MAX_NAME_SCAN).take_while(|b| b.is_ascii_alphabetic()).count();
+    matches!(text[..literal.start].last(), None | Some(b' ' | b'"'))
+        && text[literal.start].is_ascii_alphabetic()
+        && matches!(text[literal.end + rest..], [b' ', next, ..] if next.is_ascii_alphabetic())
+}
+
 /// An opening quote character and the number of backslashes before it.
 #[derive(Clone, Copy)]
 struct OpeningQuote {

@@ -10,6 +10,8 @@
 //!
 //! It cannot detect a secret that looks like an ordinary word and follows no recognisable name.
 
+use std::ops::Range;
+
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, Cell, Field, RecordField, Schema, Span, json};
 use crate::expr::prefilter::pattern_literals;
@@ -18,6 +20,9 @@ use crate::masking::secret_names;
 use crate::masking::secret_patterns::{CustomPattern, SecretPatterns};
 
 use super::{Map, Stage, StageKind};
+
+/// A record with more keys gets a full search, which costs less than finding the key at each hit.
+const MAX_SCANNED_KEYS: usize = 64;
 
 /// `redact`
 pub const KIND: StageKind = StageKind {
@@ -206,7 +211,7 @@ impl Redactor<'_> {
         let r = batch.rows[row];
         let first = r.fields_start as usize;
         let pairs = first..first + usize::from(r.fields_len);
-        let suspicious = self.search(batch, r.raw);
+        let suspicious = self.search_record(batch, r.raw, pairs.clone());
         self.searches_each_field = suspicious && self.rules.has_patterns();
         if !self.covered(r.raw, r.message) {
             self.search(batch, r.message);
@@ -250,13 +255,25 @@ impl Redactor<'_> {
         !self.searches_each_field && raw.contains(span)
     }
 
-    /// Masks the secrets in a text. Returns whether the prefilter matched.
-    fn search(&mut self, batch: &mut Batch, span: Span) -> bool {
+    /// Masks the secrets in a text.
+    fn search(&mut self, batch: &mut Batch, span: Span) {
+        self.search_record(batch, span, 0..0);
+    }
+
+    /// Masks the secrets in a text that has these pairs. Returns whether the prefilter matched.
+    fn search_record(&mut self, batch: &mut Batch, span: Span, pairs: Range<usize>) -> bool {
+        let pairs = &batch.pairs[pairs];
+        let may_be_key = |at: usize| {
+            pairs.len() > MAX_SCANNED_KEYS
+                || pairs.iter().any(|pair| pair.key.contains(span.slice(at, at + 1)))
+        };
+
         self.found.clear();
         let suspicious = mask::search(
             self.rules,
             batch.text.stored(span),
             span.is_escaped(),
+            &may_be_key,
             &mut self.layers,
             &mut self.found,
         );
