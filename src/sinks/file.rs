@@ -254,6 +254,8 @@ pub struct FileSink {
     mode: Option<u32>,
     /// Whether replayed events are deduplicated by id.
     by_id: bool,
+    /// Whether a [`FileSet`] has created it. Files with its name and a number may then be those of other values.
+    is_in_set: bool,
     /// The field with the team, if the sink is a dashboard's history.
     team_field: Option<String>,
     state: Mutex<Option<OpenOutput>>,
@@ -290,7 +292,16 @@ impl FileSink {
         let path = base_dir.join(&settings.path);
         let by_id = settings.id && line == LineFormat::Json;
         let mode = settings.mode.as_ref().and_then(|mode| mode.to_bits().ok());
-        FileSink { settings, line, path, mode, by_id, team_field: None, state: Mutex::new(None) }
+        FileSink {
+            settings,
+            line,
+            path,
+            mode,
+            by_id,
+            is_in_set: false,
+            team_field: None,
+            state: Mutex::new(None),
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, Option<OpenOutput>> {
@@ -316,7 +327,7 @@ impl FileSink {
         let earlier_generation = saved.filter(|_| saved_inode.is_none()).map(|(generation, _)| generation);
         let earlier = EarlierRuns {
             generation: earlier_generation,
-            is_recorded: saved_inode.is_some(),
+            is_recorded: saved_inode.is_some() || self.is_in_set,
             has_ids: self.by_id,
             rotate: &self.settings.rotate,
         };

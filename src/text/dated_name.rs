@@ -143,9 +143,17 @@ impl DatedName {
         formats.iter().map(|format| to_wildcards(format)).collect()
     }
 
-    /// The present name, if each field has this value.
+    /// A name in which `value` stands for each field, and for the date after its century. A date without a year is today's.
     pub fn example(&self, value: &str) -> String {
+        let mut has_year = false;
         let fill = |part: &DatedNamePart| match part {
+            DatedNamePart::Date(format) if matches!(format.as_str(), "%Y" | "%F") => {
+                has_year = true;
+                DatedNamePart::Text(format!("20{value}"))
+            }
+            DatedNamePart::Date(format) if has_year && !format.contains('/') => {
+                DatedNamePart::Text(value.to_owned())
+            }
             DatedNamePart::Field(..) => DatedNamePart::Text(value.to_owned()),
             other => other.clone(),
         };

@@ -93,12 +93,36 @@ fn retention_spans_the_sinks_own_files_of_all_days() {
 
 #[test]
 fn no_value_can_make_an_output_file_an_input() {
-    for (input, code) in [("out/app*/*.log", 78), ("**/today.log", 78), ("out/*/*.txt", 0), ("in/*/*.log", 0)]
-    {
+    for (input, code) in [
+        ("out/app*/2020-02/*.log", 78),
+        ("**/today.log", 78),
+        ("out/*/*/*.txt", 0),
+        ("out/*/old/*.log", 0),
+        ("in/*/*.log", 0),
+    ] {
         let dir = test_dir();
         let pipeline = format!(
-            "sources: {{ in: {{ file: {{ paths: ['{input}'] }} }} }}\nsinks: {{ out: {{ file: {{ path: 'out/{{message}}/{{message}}.log' }} }} }}"
+            "sources: {{ in: {{ file: {{ paths: ['{input}'] }} }} }}\nsinks: {{ out: {{ file: {{ path: 'out/{{message}}/%Y-%m/{{message}}.log' }} }} }}"
         );
         mcpp(["check", &write_file(dir.path(), "p.yaml", pipeline)]).output().assert_code(code);
     }
+}
+
+#[test]
+fn a_restart_with_limits_keeps_the_files_in_use() {
+    let apps = ["web", "web.1", "web.2", "web.3"];
+    let forwarder =
+        Forwarder::new(json!({ "file": { "path": "out/{app}" } }), &apps.map(|app| line(2, app, 0)).concat());
+    forwarder.once().output().assert_code(0);
+
+    let path = forwarder.dir.path().join("out/{app}");
+    let rotate = json!({ "size": "4KiB", "keep": 1, "max_total_size": "20B" });
+    Forwarder::new(json!({ "file": { "path": path, "rotate": rotate } }), &line(2, "web", 1))
+        .once()
+        .output()
+        .assert_code(0);
+
+    let files = files(&forwarder);
+    assert_eq!(export::numbers("n", &files["web"]), [0, 1]);
+    assert_eq!(Vec::from_iter(files.into_keys()), apps);
 }

@@ -222,6 +222,7 @@ impl FileSet {
 
             let mut sink = FileSink::new(self.model.settings.clone(), self.model.line.clone(), &self.folder);
             sink.path = self.folder.join(name);
+            sink.is_in_set = true;
             sink.open(saved.as_ref())?;
             state.recent.insert(
                 name.to_owned(),
@@ -270,6 +271,7 @@ impl FileSet {
     fn stored_files(&self, name: &str) -> io::Result<Vec<StoredFile>> {
         let path = self.folder.join(name);
         let current = match path.symlink_metadata() {
+            Err(error) if error.kind() == ErrorKind::NotADirectory => return Ok(Vec::new()),
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidFilename) => None,
             other => Some((None, other?)),
         };
@@ -330,11 +332,14 @@ impl FileSet {
         ended.retain(|name| state.open_sink(name).is_none());
         let mut total = 0;
         for StoredFile { name, number, metadata } in files.into_iter().rev() {
+            // A file may be closed only because of a restart, or of the limit on open files.
+            let idle_time = metadata.modified().ok().and_then(|time| time.elapsed().ok());
+            let is_in_use = number.is_none() && idle_time < Some(IDLE_TIME);
             let is_newest = total == 0;
             total += metadata.len();
             let limit = if metadata.len() == 0 || is_older(&metadata, limits.max_age) {
                 "max_age"
-            } else if !is_newest && limits.max_total_size.is_some_and(|limit| total > limit.0) {
+            } else if !is_newest && !is_in_use && limits.max_total_size.is_some_and(|limit| total > limit.0) {
                 "max_total_size"
             } else {
                 ended.remove(&name);
@@ -346,7 +351,10 @@ impl FileSet {
                 Some(number) => {
                     RotatedFiles::recorded(&path).and_then(|rotated| rotated.remove(number, limit))
                 }
-                None => fs::remove_file(&path),
+                None => {
+                    tracing::info!(path = %path.display(), "removing a file beyond `{limit}`");
+                    fs::remove_file(&path)
+                }
             };
             if let Err(cause) = removed {
                 tracing::warn!(path = %path.display(), %cause, "cannot remove a file beyond `{limit}`");
@@ -439,7 +447,7 @@ impl Sink for FileSet {
         Ok(())
     }
 
-    /// Today's path, for any values of its fields.
+    /// The path for any date and any values of its fields.
     fn output_paths(&self) -> Vec<PathBuf> {
         vec![self.folder.join(&self.name.example(ANY_VALUE)[self.folder_len..])]
     }
