@@ -151,8 +151,11 @@ impl Chunk {
     /// Returns the index of a group in [`Chunk::groups`], adding it if missing.
     pub fn group(&mut self, name: impl AsRef<[u8]>) -> u32 {
         let name = name.as_ref();
+        // Comparing empty strings is slow with AVX-512, whose masked load trips over their dangling address.
+        let is_same =
+            |group: &String| group.len() == name.len() && (name.is_empty() || group.as_bytes() == name);
         // Search only recent groups: events of a group are clustered, and duplicates are harmless.
-        let near = self.groups.iter().rev().take(16).position(|group| group.as_bytes() == name);
+        let near = self.groups.iter().rev().take(16).position(is_same);
         if let Some(back) = near {
             return (self.groups.len() - 1 - back) as u32;
         }

@@ -450,6 +450,7 @@ impl Batch {
     }
 
     /// A field's column.
+    #[inline]
     pub fn column(&self, field: Field) -> Option<&Column> {
         self.column_of(field).map(|at| &self.columns[at].1)
     }
@@ -673,9 +674,10 @@ impl Batch {
         // Encoders ask for every built-in field, and a batch has few of them.
         let is_column =
             !is_core(field) && !matches!(field, Field::DEPLOYMENT | Field::TEMPLATE | Field::CONTAINER);
-        match is_column && self.column_index.get(field.number()) == Some(&0) {
-            true => Value::Missing,
-            false => self.find_assigned(row, field),
+        match self.column_index.get(field.number()) == Some(&0) {
+            true if is_column => Value::Missing,
+            true if !is_core(field) => self.origin_value(&self.rows[row], field),
+            _ => self.find_assigned(row, field),
         }
     }
 
@@ -754,10 +756,15 @@ impl Batch {
 
     #[inline(always)]
     fn column_value(&self, row: u32, field: Field) -> Value<'_> {
-        match self.column_of(field).map(|at| &self.columns[at].1) {
-            None => Value::Missing,
-            Some(Column::All(constant)) => constant.as_value(),
-            Some(Column::Sparse(cells)) => match cells.binary_search_by_key(&row, |(r, _)| *r) {
+        self.column_of(field).map_or(Value::Missing, |at| self.value_in(&self.columns[at].1, row))
+    }
+
+    /// A row's value in one of the batch's columns.
+    #[inline(always)]
+    pub fn value_in<'a>(&'a self, column: &'a Column, row: u32) -> Value<'a> {
+        match column {
+            Column::All(constant) => constant.as_value(),
+            Column::Sparse(cells) => match cells.binary_search_by_key(&row, |(r, _)| *r) {
                 Ok(at) => self.cell_value(cells[at].1),
                 Err(_) => Value::Missing,
             },

@@ -6,6 +6,7 @@
 //! * [`ALIASES`] are the keys that records use for the time, level, message and logger. A reference to an alias
 //!   resolves to the built-in field in every record that uses that key.
 
+use std::cell::RefCell;
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::{OnceLock, RwLock};
@@ -390,7 +391,17 @@ impl Field {
         match self.known() {
             Some(known) => known.name,
             None => {
-                custom_names().read().unwrap_or_else(|e| e.into_inner()).names[self.number() - KNOWN.len()]
+                // Lanes ask for each event, and would contend for the lock.
+                thread_local!(static COPY: RefCell<Vec<&'static str>> = const { RefCell::new(Vec::new()) });
+                COPY.with_borrow_mut(|copy| {
+                    let at = self.number() - KNOWN.len();
+                    if at >= copy.len() {
+                        copy.extend(
+                            &custom_names().read().unwrap_or_else(|e| e.into_inner()).names[copy.len()..],
+                        );
+                    }
+                    copy[at]
+                })
             }
         }
     }

@@ -19,6 +19,16 @@ pub fn leading_string_bytes(block: &[u8; BLOCK]) -> usize {
     (stops | 1 << BLOCK).trailing_zeros() as usize
 }
 
+/// The number of leading bytes that are ASCII, and the same with and without JSON escapes.
+#[inline(always)]
+pub fn leading_plain_bytes(block: &[u8; BLOCK]) -> usize {
+    let stops = dispatch!(Level::baseline(), simd => {
+        let bytes = u8x32::from_slice(simd, block);
+        (bytes.simd_eq(b'"') | bytes.simd_eq(b'\\') | (bytes - b' ').simd_gt(b'~' - b' ')).to_bitmask()
+    });
+    (stops | 1 << BLOCK).trailing_zeros() as usize
+}
+
 /// The number of leading digits.
 #[inline(always)]
 pub fn leading_digits(text: &[u8]) -> usize {

@@ -5,11 +5,26 @@ use crate::lexer::short_text::{BLOCK, PaddedText, append_with};
 /// Appends a varint.
 #[inline(always)]
 pub fn write_varint(mut number: u64, out: &mut Vec<u8>) {
-    while number >= 0x80 {
-        out.push(number as u8 | 0x80);
-        number >>= 7;
+    const MORE: u64 = u64::from_ne_bytes([0x80; 8]);
+    if number >> 56 != 0 {
+        out.extend((to_septets(number) | MORE).to_le_bytes());
+        number >>= 56;
     }
-    out.push(number as u8);
+
+    // The length is unpredictable, so no branch depends on it.
+    let septets = to_septets(number);
+    let last = (septets | 1).ilog2() & !7;
+    append_with(out, |room| {
+        *room = (septets | MORE & ((1 << last) - 1)).to_le_bytes();
+        last as usize / 8 + 1
+    });
+}
+
+/// Spreads the low 56 bits over eight bytes.
+#[inline(always)]
+fn to_septets(number: u64) -> u64 {
+    let spread = |bits: u64, mask: u64, gap: u32| bits & mask | (bits >> (7 * gap) & mask) << (8 * gap);
+    spread(spread(spread(number, 0x0fff_ffff, 4), 0x3fff_0000_3fff, 2), 0x007f_007f_007f_007f, 1)
 }
 
 /// The length of a varint.
@@ -58,4 +73,17 @@ pub fn begin_pair(tag: u8, name: &PaddedText, length: usize, out: &mut Vec<u8>) 
     begin_field(tag, field_len(name_len) + field_len(length), out);
     write_field(0x0a, name.as_bytes(), out);
     begin_field(0x12, length, out);
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn varints_of_every_length_equal_those_of_prost() {
+        for number in (0..64).flat_map(|bit| [(1 << bit) - 1, 1 << bit, 0x9e37_79b9_7f4a_7c15 >> bit]) {
+            let [mut own, mut expected] = [vec![1], vec![1]];
+            super::write_varint(number, &mut own);
+            prost::encoding::encode_varint(number, &mut expected);
+            assert_eq!(own, expected, "{number}");
+        }
+    }
 }

@@ -39,6 +39,18 @@ impl RequestBody {
         self.len() == 0
     }
 
+    /// Lends the body as one slice.
+    pub fn with_bytes<T>(&self, work: impl FnOnce(&[u8]) -> T) -> T {
+        if let ([one], []) = self.0.as_slices() {
+            return work(one);
+        }
+        with_scratch(|all| {
+            all.reserve_exact(self.len());
+            self.0.iter().for_each(|piece| all.extend_from_slice(piece));
+            work(all)
+        })
+    }
+
     /// The body as one buffer. Copies only if there are several.
     pub fn to_bytes(&self) -> Bytes {
         if let ([one], []) = self.0.as_slices() {

@@ -7,7 +7,10 @@
 
 use crate::config::{Diags, Settings};
 use crate::event::field::RECORD_PREFIX;
-use crate::event::{Event, Field, MINUTE, NO_TIME, Nanos, RowFlags, SECOND, Schema, Value, unix_now};
+use crate::event::{
+    Cell, Event, Field, MINUTE, NO_TIME, Nanos, RowFlags, SECOND, Schema, TextView, Value, unix_now,
+};
+use crate::lexer::short_text::{BLOCK, leading_plain_bytes};
 
 use super::field_names::{NameId, NameInfo, NameTable};
 
@@ -68,26 +71,71 @@ fn exported<'a>(event: &Event<'a>, field: Field) -> Value<'a> {
     milliseconds.map_or(Value::Missing, |ms: f64| Value::Duration((ms * 1e6).round() as i64))
 }
 
+/// The most common kind of value: plain ASCII text or a number without a sign, at the start of a block.
+#[derive(Clone, Copy)]
+pub struct ShortValue<'a> {
+    /// The value and the bytes after it.
+    pub block: &'a [u8; BLOCK],
+    /// At least 1.
+    pub length: usize,
+    /// It is no number.
+    pub is_text: bool,
+}
+
+impl<'a> ShortValue<'a> {
+    #[inline(always)]
+    fn new(text: TextView<'a>, cell: Cell) -> Option<ShortValue<'a>> {
+        let (Cell::Text(span) | Cell::Json(span)) = cell else { return None };
+        let block = text.onwards(span).first_chunk()?;
+        let is_text = matches!(cell, Cell::Text(_));
+        let is_plain = span.len().wrapping_sub(1) < leading_plain_bytes(block);
+        (is_plain & (is_text | block[0].is_ascii_digit())).then_some(ShortValue {
+            block,
+            length: span.len(),
+            is_text,
+        })
+    }
+}
+
+/// Writes the fields that are not built in.
+pub trait CustomFieldWriter<T> {
+    /// Writes any field.
+    fn write(&mut self, names: &mut NameTable<T>, name: NameId, value: Value<'_>);
+
+    /// Writes the same bytes faster, or else changes nothing and returns `false`.
+    fn write_short(&mut self, names: &mut NameTable<T>, name: NameId, value: ShortValue<'_>) -> bool;
+}
+
 /// Visits all fields that are not built in: user-defined fields set by stages, and the record's own fields. The caller
 /// has read the record's keys into `names`.
 #[inline(always)]
-pub fn for_each_custom<'a, T: NameInfo>(
-    event: &Event<'a>,
+pub fn for_each_custom<T: NameInfo>(
+    event: &Event<'_>,
     names: &mut NameTable<T>,
-    mut visit: impl FnMut(&mut NameTable<T>, NameId, Value<'a>),
+    writer: &mut impl CustomFieldWriter<T>,
 ) {
     let (batch, row) = (event.batch, event.row());
     let assigned =
         |field: Field| Some(batch.assigned_value(event.index, field)).filter(|value| !is_absent(*value));
-    for (field, _) in batch.columns().iter().filter(|(field, _)| field.known().is_none()) {
-        if let Some(value) = assigned(*field) {
+    for (field, column) in batch.columns().iter().filter(|(field, _)| field.known().is_none()) {
+        let value = batch.value_in(column, event.index as u32);
+        if !is_absent(value) {
             let name = names.field(*field, || field.name().into());
-            visit(names, name, value);
+            writer.write(names, name, value);
         }
     }
+    let text = batch.text.view();
     let is_exported = row.flags.has(RowFlags::EXTRACTED);
     for (at, pair) in batch.record_fields(row).iter().enumerate() {
         let Some(mut name) = names.last_key(at) else { continue };
+        if !is_exported
+            && names[name].field.is_none()
+            && let Some(short) = ShortValue::new(text, pair.value)
+            && writer.write_short(names, name, short)
+        {
+            continue;
+        }
+
         let value = batch.cell_value(pair.value);
         let is_built_in = || {
             Field::built_in()
@@ -99,7 +147,7 @@ pub fn for_each_custom<'a, T: NameInfo>(
         if names[name].field.filter(|field| field.known().is_none()).and_then(assigned).is_some() {
             name = names.intern(&format!("{RECORD_PREFIX}{}", names[name].name));
         }
-        visit(names, name, value);
+        writer.write(names, name, value);
     }
 }
 

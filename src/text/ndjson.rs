@@ -19,6 +19,7 @@ use std::io::Write as _;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use fearless_simd::{dispatch, prelude::*, u8x16};
 
 use crate::event::escape::{escape_into, is_escaped};
 use crate::event::field::RECORD_PREFIX;
@@ -123,23 +124,9 @@ impl Encoder {
             out.push(b'"');
             written.reserved |= bit("timestamp");
         }
-        if let Some(level) = row.level {
-            out.extend_from_slice(b",\"level\":\"");
-            out.extend_from_slice(level.as_str().as_bytes());
-            out.push(b'"');
-            written.reserved |= bit("level");
-        }
-        out.extend_from_slice(b",\"message\":\"");
-        written.lossy |= text(batch, row.message, out);
-        out.push(b'"');
-        let origin = batch.origin(row);
-        out.extend_from_slice(&origin.json);
-        if let Some(stream) = row.written_stream() {
-            out.extend_from_slice(b",\"stream\":\"");
-            out.extend_from_slice(stream.as_bytes());
-            out.push(b'"');
-            written.reserved |= bit("stream");
-        }
+        written.lossy = write_head(batch, row, out);
+        written.reserved |=
+            row.level.map_or(0, |_| bit("level")) | row.written_stream().map_or(0, |_| bit("stream"));
         self.write_columns(event, &mut written, out);
         if row.fields_len > 0 {
             let extracted = row.flags.has(RowFlags::EXTRACTED);
@@ -162,27 +149,30 @@ impl Encoder {
     fn write_columns(&mut self, event: &Event<'_>, written: &mut WrittenKeys, out: &mut Vec<u8>) {
         let (batch, row) = (event.batch, event.index as u32);
         let columns = batch.columns();
-        if !columns.is_empty() {
-            for field in LEADING_COLUMNS {
-                if let Some(at) = columns.iter().position(|(f, _)| *f == field) {
-                    self.write_column(batch, row, at, written, out);
-                }
+        let position =
+            |field| batch.column(field).and_then(|_| columns.iter().position(|(own, _)| *own == field));
+        for field in LEADING_COLUMNS {
+            if let Some(at) = position(field) {
+                self.write_column(batch, row, at, written, out);
             }
         }
         if event.row().flags.has(RowFlags::TRUNCATED) {
             out.extend_from_slice(b",\"cut\":true");
             written.reserved |= bit("cut");
         }
-        if columns.is_empty() {
-            return;
-        }
-        if let Some(at) = columns.iter().position(|(f, _)| *f == Field::LOGGER) {
+        if let Some(at) = position(Field::LOGGER) {
             self.write_column(batch, row, at, written, out);
         }
         for (at, (field, _)) in columns.iter().enumerate() {
-            let already_written = LEADING_COLUMNS.contains(field)
-                || matches!(*field, Field::LOGGER | Field::DEPLOYMENT | Field::TEMPLATE | Field::CONTAINER);
-            if !already_written {
+            let is_left_out = field.known().is_some_and(|known| {
+                known.json.is_empty()
+                    || LEADING_COLUMNS.contains(field)
+                    || matches!(
+                        *field,
+                        Field::LOGGER | Field::DEPLOYMENT | Field::TEMPLATE | Field::CONTAINER
+                    )
+            });
+            if !is_left_out {
                 self.write_column(batch, row, at, written, out);
             }
         }
@@ -197,9 +187,7 @@ impl Encoder {
         out: &mut Vec<u8>,
     ) {
         let (field, column) = &batch.columns()[at];
-        if field.known().is_some_and(|known| known.json.is_empty()) {
-            return;
-        }
+
         let name = self.names.field(*field, || column_key(*field));
         let NameEntry { name: text, info: JsonKey { text: name, .. }, .. } = &self.names[name];
         if text.is_empty() {
@@ -267,6 +255,25 @@ impl Encoder {
         }
         lossy
     }
+}
+
+/// Appends the members from `level` to `stream`. Returns whether invalid bytes were replaced.
+#[inline(always)]
+pub fn write_head(batch: &Batch, row: &Row, out: &mut Vec<u8>) -> bool {
+    if let Some(level) = row.level {
+        out.extend_from_slice(b",\"level\":");
+        write_quoted(level.as_str().as_bytes(), out);
+    }
+    out.extend_from_slice(b",\"message\":\"");
+    let lossy = text(batch, row.message, out);
+    out.push(b'"');
+
+    out.extend_from_slice(&batch.origin(row).json);
+    if let Some(stream) = row.written_stream() {
+        out.extend_from_slice(b",\"stream\":");
+        write_quoted(stream.as_bytes(), out);
+    }
+    lossy
 }
 
 fn bit(name: &str) -> u32 {
@@ -482,18 +489,6 @@ pub fn raw_base64(batch: &Batch, row: &Row, out: &mut Vec<u8>) {
     out.push(b'"');
 }
 
-/// Lookup table from a byte to its two hex digits.
-const HEX: [[u8; 2]; 256] = {
-    let digits = b"0123456789abcdef";
-    let mut all = [[0; 2]; 256];
-    let mut byte = 0;
-    while byte < all.len() {
-        all[byte] = [digits[byte >> 4], digits[byte & 15]];
-        byte += 1;
-    }
-    all
-};
-
 /// Appends an id as 32 hex digits.
 pub fn hex(id: EventId, out: &mut Vec<u8>) {
     out.extend_from_slice(&hex_digits(id));
@@ -503,9 +498,13 @@ pub fn hex(id: EventId, out: &mut Vec<u8>) {
 #[inline]
 pub fn hex_digits(id: EventId) -> [u8; 32] {
     let mut digits = [0; 32];
-    for (pair, byte) in digits.as_chunks_mut().0.iter_mut().zip(id.0.to_be_bytes()) {
-        *pair = HEX[usize::from(byte)];
-    }
+    dispatch!(fearless_simd::Level::baseline(), simd => {
+        let bytes = u8x16::from_slice(simd, &id.0.to_be_bytes());
+        let (high, low) = (bytes >> 4, bytes & 15);
+        for (half, values) in digits.as_chunks_mut::<16>().0.iter_mut().zip([high.zip_low(low), high.zip_high(low)]) {
+            *half = values.simd_gt(9).select(values + (b'a' - 10), values + b'0').into();
+        }
+    });
     digits
 }
 

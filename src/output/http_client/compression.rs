@@ -42,8 +42,8 @@ impl Compression {
         let body = body.into();
         match self {
             Compression::None => Ok(body),
-            Compression::Gzip => Ok(gzip::compress(&body.to_bytes()).into()),
-            Compression::Zstd => match zstd::bulk::compress(&body.to_bytes(), 1) {
+            Compression::Gzip => Ok(body.with_bytes(gzip::compress).into()),
+            Compression::Zstd => match body.with_bytes(|bytes| zstd::bulk::compress(bytes, 1)) {
                 Ok(compressed) => Ok(compressed.into()),
                 Err(error) => Err(format!("cannot compress the body: {error}")),
             },

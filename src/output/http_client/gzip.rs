@@ -6,7 +6,7 @@
 //!
 //! Files and input are left to `flate2`.
 
-use fearless_simd::{Level, Simd, dispatch, prelude::*, u8x64};
+use fearless_simd::{Level, Simd, dispatch, prelude::*, u8x32, u8x64};
 
 use huffman::{Code, codes};
 
@@ -24,6 +24,10 @@ const MAX_MATCH: usize = 256;
 
 /// A match this long also enters its second word into the table, so that its text stays within reach.
 const LONG_MATCH: usize = 32;
+
+/// The lengths of a hexadecimal id. Only its start is looked up, because the rest is random.
+const MIN_ID: usize = 16;
+const MAX_ID: usize = 32;
 
 /// The table fits the first-level cache.
 const TABLE_BITS: u32 = 13;
@@ -53,8 +57,8 @@ pub fn compress(text: &[u8]) -> Vec<u8> {
     let mut bits = BitWriter { out: Vec::with_capacity(text.len() / 5 + 128), pending: 0, count: 0 };
     bits.out.extend_from_slice(&HEADER);
     let mut matcher = Matcher { text, at: 0, table: [0; 1 << TABLE_BITS] };
-    // A match may start at the last token of a block.
-    let mut tokens = vec![0; BLOCK_TOKENS.min(text.len()) + 2];
+    // A match with an id after it may start at the last token of a block.
+    let mut tokens = vec![0; BLOCK_TOKENS.min(text.len()) + 2 + MAX_ID];
     loop {
         // The dispatch also gives the bit writer faster shifts.
         dispatch!(Level::new(), simd => {
@@ -90,10 +94,33 @@ impl Matcher<'_> {
     /// chance in ids, and hide longer matches.
     #[inline(always)]
     fn enter(&mut self, word: [u8; 8], at: usize) -> usize {
+        let (slot, entry) = self.look_up(word, at);
+        entry.wrapping_sub(std::mem::replace(slot, entry)) as usize
+    }
+
+    /// The slot of a word, and its entry at this position.
+    #[inline(always)]
+    fn look_up(&mut self, word: [u8; 8], at: usize) -> (&mut u32, u32) {
         let hash = u64::from_le_bytes(word).wrapping_mul(0x9e37_79b1_85eb_ca87);
         let entry = ((hash >> 19) as u32 & 0xffff_0000).wrapping_add(at as u32);
-        entry.wrapping_sub(std::mem::replace(&mut self.table[(hash >> (64 - TABLE_BITS)) as usize], entry))
-            as usize
+        (&mut self.table[(hash >> (64 - TABLE_BITS)) as usize], entry)
+    }
+
+    /// Turns an id that the window lacks into literals, and returns its length.
+    #[inline(always)]
+    fn take_new_id<S: Simd>(&mut self, simd: S, at: usize, tokens: &mut [Token]) -> Option<usize> {
+        let block = self.text[at..].first_chunk::<MAX_ID>()?;
+        let bytes = u8x32::from_slice(simd, block);
+        let digits = ((bytes - b'0').simd_le(9) | (bytes - b'a').simd_le(5)).to_bitmask();
+        let length = Some(digits.trailing_ones() as usize).filter(|length| *length >= MIN_ID)?;
+
+        let (slot, entry) = self.look_up(*block.first_chunk()?, at);
+        (entry.wrapping_sub(*slot) as usize > WINDOW).then_some(())?;
+        *slot = entry;
+        for (token, byte) in tokens[..MAX_ID].iter_mut().zip(block) {
+            *token = (*byte).into();
+        }
+        Some(length)
     }
 
     /// Fills `tokens` with the next block, and returns their number.
@@ -123,6 +150,9 @@ impl Matcher<'_> {
                 tokens[count] = (FIRST_LENGTH + length - MIN_MATCH) as Token;
                 tokens[count + 1] = distance_token(distance);
                 (count, at) = (count + 2, at + length);
+                if let Some(length) = self.take_new_id(simd, at, &mut tokens[count..]) {
+                    (count, at) = (count + length, at + length);
+                }
             } else {
                 tokens[count] = word[0].into();
                 (count, at) = (count + 1, at + 1);
@@ -328,6 +358,7 @@ mod tests {
             let text = noise(2, length);
             assert!(round_trip(&text) < length + length / 100);
             round_trip(&[&text[..], &text[length - 50..]].concat());
+            round_trip(&[&text[..], &text[length - 50..], b"9340e5e70afd1a24c5cead385a0a1e3f"].concat());
         }
     }
 

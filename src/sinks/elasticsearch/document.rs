@@ -20,7 +20,7 @@ use crate::lexer::short_text::PaddedText;
 use crate::output::beats;
 use crate::output::memo::Memo;
 use crate::text::event_fields::is_absent;
-use crate::text::field_names::{NameInfo, NameTable};
+use crate::text::field_names::{NameId, NameInfo, NameTable};
 use crate::text::ndjson;
 use crate::text::ndjson::write_key;
 
@@ -100,6 +100,8 @@ thread_local! {
 struct DocumentCaches {
     times: TimeWriter,
     names: NameTable<DocumentKey>,
+    /// The stage fields that the current document has beside its record's fields.
+    taken: Vec<(Field, NameId)>,
     /// The labels with rewritten names, unless they are no object.
     labels: Memo<Option<String>>,
 }
@@ -144,6 +146,8 @@ pub(super) fn encode(
     let time = [row.timestamp, row.engine_time].into_iter().find(|time| *time != NO_TIME).unwrap_or_else(now);
     let start = out.len();
     CACHES.with_borrow_mut(|caches| {
+        caches.names.begin();
+        caches.taken.clear();
         let mut writer = DocumentWriter {
             event,
             batch: event.batch,
@@ -185,24 +189,34 @@ impl<'a> DocumentWriter<'a> {
                 |field, name| ndjson::padded_key(if field == Field::TIMESTAMP { "@timestamp" } else { name });
             fields.map(|(field, known)| (field, key(field, known.json))).collect()
         });
-        for (field, key) in MEMBERS.iter() {
-            self.write_builtin(*field, |out| key.append_to(out), true, out);
+        // Unless a column or an export overrides them, the first members are those of NDJSON.
+        let is_usual = !self.row.flags.has(RowFlags::EXTRACTED)
+            && [Field::DEPLOYMENT, Field::TEMPLATE, Field::CONTAINER]
+                .iter()
+                .all(|field| self.batch.column(*field).is_none());
+        if is_usual {
+            self.write_value(|out| MEMBERS[0].1.append_to(out), Value::Time(self.time), out);
+            self.lossy |= ndjson::write_head(self.batch, self.row, out);
+        }
+        for (field, key) in &MEMBERS[if is_usual { Field::STREAM.number() + 1 } else { 0 }..] {
+            if !is_usual || self.batch.column(*field).is_some() {
+                self.write_builtin(*field, |out| key.append_to(out), true, out);
+            }
         }
         if self.row.flags.has(RowFlags::TRUNCATED) {
             out.extend_from_slice(b",\"cut\":true");
         }
         self.write_ecs_names(out);
-        let (mut taken, mut record) = (Vec::new(), Vec::new());
-        for field in self.stage_fields() {
-            let value = self.batch.assigned_value(self.event.index, field);
-            if value != Value::Missing {
-                let mut name = DocumentField::new(sanitize_key(field.name()), DocumentFormat::Flat);
-                name.in_record |= self.is_ecs_name(field);
-                self.write_member(&name.key, value, if name.in_record { &mut record } else { &mut *out });
-                taken.push(name);
-            }
+        let mut record = Vec::new();
+        for (field, value) in self.stage_values() {
+            let is_ecs_name = self.is_ecs_name(field);
+            let name = self.take_name(field);
+            let DocumentCaches { times, names, .. } = &mut *self.caches;
+            let key = &names[name].info;
+            let out = if key.in_record || is_ecs_name { &mut record } else { &mut *out };
+            self.lossy |= write_value(|out| key.text.append_to(out), value, times, out);
         }
-        self.write_record_fields(DocumentFormat::Flat, &taken, out, &mut record);
+        self.write_record_fields(DocumentFormat::Flat, out, &mut record);
         if !record.is_empty() {
             write_key(RECORD, out);
             record[0] = b'{';
@@ -225,9 +239,9 @@ impl<'a> DocumentWriter<'a> {
             self.write_ecs_node(part, out);
         }
         self.write_ecs_names(out);
-        for field in self.stage_fields().filter(|field| is_allowed_at_top_level(field.name())) {
+        for (field, value) in self.stage_values().filter(|(field, _)| is_allowed_at_top_level(field.name())) {
             if !self.is_ecs_name(field) {
-                self.write_member(field.name(), self.batch.assigned_value(self.event.index, field), out);
+                self.write_member(field.name(), value, out);
             }
         }
         let object = begin_object("mcp", out);
@@ -238,15 +252,12 @@ impl<'a> DocumentWriter<'a> {
             out.extend_from_slice(b",\"cut\":true");
         }
         let fields = begin_object("fields", out);
-        let mut taken = Vec::new();
-        for field in self.stage_fields() {
-            let (name, value) = (field.name(), self.batch.assigned_value(self.event.index, field));
-            if !is_allowed_at_top_level(name) && value != Value::Missing {
-                self.write_member(&sanitize_key(name), value, out);
-                taken.push(DocumentField::new(sanitize_key(name), DocumentFormat::Ecs));
-            }
+        for (field, value) in self.stage_values().filter(|(field, _)| !is_allowed_at_top_level(field.name()))
+        {
+            self.write_member(&sanitize_key(field.name()), value, out);
+            self.take_name(field);
         }
-        self.write_record_fields(DocumentFormat::Ecs, &taken, out, &mut Vec::new());
+        self.write_record_fields(DocumentFormat::Ecs, out, &mut Vec::new());
         end_object(fields, out);
         if self.lossy {
             ndjson::raw_base64(self.batch, self.row, out);
@@ -254,9 +265,21 @@ impl<'a> DocumentWriter<'a> {
         end_object(object, out);
     }
 
-    /// The columns that are not built in.
-    fn stage_fields(&self) -> impl Iterator<Item = Field> + use<'a> {
-        self.batch.columns().iter().map(|(field, _)| *field).filter(|field| field.known().is_none())
+    /// The event's values in the columns that are not built in.
+    #[inline(always)]
+    fn stage_values(&self) -> impl Iterator<Item = (Field, Value<'a>)> + use<'a> {
+        let Event { batch, index } = *self.event;
+        let columns = batch.columns().iter().filter(|(field, _)| field.known().is_none());
+        let values = columns.map(move |(field, column)| (*field, batch.value_in(column, index as u32)));
+        values.filter(|(_, value)| !matches!(value, Value::Missing))
+    }
+
+    /// Reserves the name of a stage's field against the record's keys.
+    #[inline(always)]
+    fn take_name(&mut self, field: Field) -> NameId {
+        let name = self.caches.names.field(field, || sanitize_key(field.name()));
+        self.caches.taken.push((field, name));
+        name
     }
 
     fn is_ecs_name(&self, field: Field) -> bool {
@@ -333,17 +356,15 @@ impl<'a> DocumentWriter<'a> {
         }
     }
 
-    /// Writes the record's own fields; for duplicate keys the last wins. `taken` lists the names already in the
-    /// document. Members of [`RECORD`] are appended to `record`.
-    fn write_record_fields(
-        &mut self,
-        format: DocumentFormat,
-        taken: &[DocumentField<'_>],
-        out: &mut Vec<u8>,
-        record: &mut Vec<u8>,
-    ) {
-        if !self.keeps_all_keys(taken) {
-            return self.write_renamed_fields(format, taken, out, record);
+    /// Writes the record's own fields; for duplicate keys the last wins. Members of [`RECORD`] are appended to `record`.
+    fn write_record_fields(&mut self, format: DocumentFormat, out: &mut Vec<u8>, record: &mut Vec<u8>) {
+        if !self.keeps_all_keys() {
+            let taken = Vec::from_iter(self.caches.taken.iter().map(|(field, _)| {
+                let mut name = DocumentField::new(sanitize_key(field.name()), format);
+                name.in_record |= format == DocumentFormat::Flat && self.is_ecs_name(*field);
+                name
+            }));
+            return self.write_renamed_fields(format, &taken, out, record);
         }
         let (DocumentCaches { times, names, .. }, text) = (&mut *self.caches, self.batch.text.view());
         for (at, pair) in self.batch.record_fields(self.row).iter().enumerate() {
@@ -361,17 +382,19 @@ impl<'a> DocumentWriter<'a> {
         }
     }
 
-    /// Whether an index accepts the record's keys as they are, beside each other and the names in `taken`.
-    fn keeps_all_keys(&mut self, taken: &[DocumentField<'_>]) -> bool {
-        let names = &mut self.caches.names;
-        names.begin();
+    /// Whether an index accepts the record's keys as they are, beside each other and the taken names.
+    fn keeps_all_keys(&mut self) -> bool {
+        let DocumentCaches { names, taken, .. } = &mut *self.caches;
+        let has_dotted = taken.iter().any(|(_, name)| names[*name].info.is_dotted);
         names.read_keys(self.event)
             && names.keys().iter().map(|key| &names[*key]).all(|key| {
                 let is_below_other =
                     || key.name.match_indices('.').any(|(at, _)| names.has_key(&key.name[..at]));
+                let may_overlap = has_dotted | key.info.is_dotted | key.field.is_some();
                 key.info.is_path
                     && !(key.info.is_dotted && is_below_other())
-                    && !taken.iter().any(|other| overlap(&key.name, &other.key))
+                    && !(may_overlap
+                        && taken.iter().any(|(_, other)| overlap(&key.name, &names[*other].name)))
             })
     }
 
@@ -440,15 +463,25 @@ impl<'a> DocumentWriter<'a> {
 
     #[inline(always)]
     fn write_value(&mut self, key: impl Fn(&mut Vec<u8>), value: Value<'_>, out: &mut Vec<u8>) {
-        if is_absent(value) {
-            return;
-        }
-        key(out);
-        match value {
-            Value::Duration(nanos) => write_milliseconds(nanos, out),
-            _ => self.lossy |= ndjson::write_value(value, &mut self.caches.times, out),
-        }
+        self.lossy |= write_value(key, value, &mut self.caches.times, out);
     }
+}
+
+/// Writes a member unless it has no value. Returns whether invalid bytes were replaced.
+#[inline(always)]
+fn write_value(
+    key: impl Fn(&mut Vec<u8>),
+    value: Value<'_>,
+    times: &mut TimeWriter,
+    out: &mut Vec<u8>,
+) -> bool {
+    if is_absent(value) {
+        return false;
+    }
+    key(out);
+    let Value::Duration(nanos) = value else { return ndjson::write_value(value, times, out) };
+    write_milliseconds(nanos, out);
+    false
 }
 
 /// Replaces the dots in the keys of a JSON object.
@@ -617,17 +650,20 @@ mod tests {
             taken in prop::sample::subsequence(&["a", "a.b", "http", "host", "_id"][..], 0..2),
             used: u64,
         ) {
-            let taken: Vec<_> = taken.into_iter().map(|name| DocumentField::new(name.into(), format)).collect();
+            let names: Vec<_> = taken.iter().map(|name| DocumentField::new((*name).into(), format)).collect();
             let used = Field::built_in().filter(|(_, known)| !known.json.is_empty()).map(|(field, _)| used & 1 << field.number()).sum();
             let mut caches = DocumentCaches::default();
             for event in batch.alive().map(|index| Event { batch: &batch, index }) {
                 let [cached, plain] = [true, false].map(|is_cached| {
                     let (row, id, caches) = (event.row(), event.id(), &mut caches);
                     let mut writer = DocumentWriter { event: &event, batch: &batch, row, id, time: 0, ecs_names: &[], caches, lossy: false, used };
+                    writer.caches.names.begin();
+                    writer.caches.taken.clear();
+                    taken.iter().for_each(|name| _ = writer.take_name(Field::named(name)));
                     let (mut out, mut record) = (Vec::new(), Vec::new());
                     match is_cached {
-                        true => writer.write_record_fields(format, &taken, &mut out, &mut record),
-                        false => writer.write_renamed_fields(format, &taken, &mut out, &mut record),
+                        true => writer.write_record_fields(format, &mut out, &mut record),
+                        false => writer.write_renamed_fields(format, &names, &mut out, &mut record),
                     }
                     (String::from_utf8(out), String::from_utf8(record), writer.lossy)
                 });

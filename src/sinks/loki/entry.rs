@@ -11,9 +11,10 @@ use rustc_hash::FxHashMap;
 use serde_json::{Map, Value as Json};
 
 use crate::event::{Nanos, time};
-use crate::lexer::short_text::PaddedText;
+use crate::lexer::short_text::{PaddedText, append_prefix};
 use crate::output::network_sink::{Request, RequestFrame};
 use crate::output::protobuf::{begin_field, begin_pair, field_len, varint_len, write_field, write_varint};
+use crate::text::event_fields::ShortValue;
 
 /// A point in time: `google.protobuf.Timestamp`.
 #[derive(Clone, Copy, PartialEq, Eq, prost::Message)]
@@ -113,6 +114,13 @@ impl<'a> EntryWriter<'a> {
     pub fn metadata(&mut self, name: &PaddedText, value: &[u8]) {
         begin_pair(METADATA_TAG, name, value.len(), self.out);
         self.out.extend_from_slice(value);
+    }
+
+    /// Like [`EntryWriter::metadata`], for a short value.
+    #[inline(always)]
+    pub fn short_metadata(&mut self, name: &PaddedText, value: ShortValue<'_>) {
+        begin_pair(METADATA_TAG, name, value.length, self.out);
+        append_prefix(value.block, value.length, self.out);
     }
 }
 

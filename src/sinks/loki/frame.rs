@@ -10,7 +10,8 @@ use crate::event::escape::escape_into;
 use crate::event::{Event, EventId, Field, Value};
 use crate::lexer::short_text::PaddedText;
 use crate::output::Chunk;
-use crate::text::field_names::NameTable;
+use crate::text::event_fields::{CustomFieldWriter, ShortValue};
+use crate::text::field_names::{NameId, NameTable};
 use crate::text::template::{lossy_utf8, to_utf8, write_value};
 use crate::text::{event_fields, ndjson};
 
@@ -76,6 +77,7 @@ impl<'a> FrameWriter<'a> {
                 match self.event.batch.assigned_value(self.event.index, field) {
                     Value::Missing => return None,
                     Value::Text(own) => text = Some(own),
+                    Value::Level(level) => text = Some(level.as_str().as_bytes()),
                     value => write_value(value, scratch),
                 }
             }
@@ -116,16 +118,41 @@ impl<'a> FrameWriter<'a> {
             }
         }
         if sink.fields {
-            event_fields::for_each_custom(event, names, |names, field, value| {
-                let (name, text) = (names::take_for_field(names, field), to_utf8(value, scratch));
-                lossy |= matches!(text, Cow::Owned(_));
-                entry.metadata(&names[name].info.padded, &text);
-            });
+            let mut writer = MetadataWriter { entry: &mut entry, scratch, lossy: &mut lossy };
+            event_fields::for_each_custom(event, names, &mut writer);
         }
         if lossy {
             let raw = event.batch.text.plain(event.row().raw, scratch);
             entry.metadata(&PaddedText::new(*b"raw_base64"), STANDARD.encode(raw).as_bytes());
         }
+    }
+}
+
+struct MetadataWriter<'a, 'o> {
+    entry: &'a mut EntryWriter<'o>,
+    scratch: &'a mut Vec<u8>,
+    /// Some text was not UTF-8.
+    lossy: &'a mut bool,
+}
+
+impl CustomFieldWriter<MetadataName> for MetadataWriter<'_, '_> {
+    fn write(&mut self, names: &mut NameTable<MetadataName>, field: NameId, value: Value<'_>) {
+        let name = names::take_for_field(names, field);
+        let text = to_utf8(value, self.scratch);
+        *self.lossy |= matches!(text, Cow::Owned(_));
+        self.entry.metadata(&names[name].info.padded, &text);
+    }
+
+    #[inline(always)]
+    fn write_short(
+        &mut self,
+        names: &mut NameTable<MetadataName>,
+        field: NameId,
+        value: ShortValue<'_>,
+    ) -> bool {
+        let name = names::take_for_field(names, field);
+        self.entry.short_metadata(&names[name].info.padded, value);
+        true
     }
 }
 

@@ -10,9 +10,10 @@ use std::cell::RefCell;
 use prost::Message as _;
 
 use crate::event::{Event, EventId, Field, NO_TIME, Nanos, RowFlags, Value};
-use crate::lexer::short_text::PaddedText;
+use crate::lexer::short_text::{PaddedText, append_prefix, leading_digits};
 use crate::net::otlp::{otlp_name, severity};
 use crate::output::protobuf::{begin_field, begin_pair, field_len, varint_len, write_field, write_varint};
+use crate::text::event_fields::{CustomFieldWriter, ShortValue};
 use crate::text::field_names::{NameId, NameInfo, NameTable};
 use crate::text::template::to_utf8;
 use crate::text::{event_fields, ndjson};
@@ -123,12 +124,13 @@ pub fn write(event: &Event<'_>, id: EventId, original: bool, scratch: &mut Vec<u
         (b"", Some(level)) => write_field(tag::SEVERITY_TEXT, level.as_str().as_bytes(), out),
         (text, _) => write_field(tag::SEVERITY_TEXT, text, out),
     }
-    let mut writer = ValueWriter { scratch, out, lossy: false };
+    let mut writer = ValueWriter { scratch, out, lossy: false, trace: TraceContext::default() };
     let body = to_utf8(event_fields::known(event, Field::MESSAGE), writer.scratch);
     writer.lossy = matches!(body, Cow::Owned(_));
     begin_field(tag::BODY, field_len(body.len()), writer.out);
     write_field(tag::STRING, &body, writer.out);
-    NAMES.with_borrow_mut(|names| writer.write_attributes(event, id, original, names)).write(out);
+    NAMES.with_borrow_mut(|names| writer.write_attributes(event, id, original, names));
+    writer.trace.write(writer.out);
     write_time(
         tag::OBSERVED_TIME,
         if row.engine_time == NO_TIME { event.batch.read_at } else { row.engine_time },
@@ -149,17 +151,50 @@ struct ValueWriter<'a> {
     out: &'a mut Vec<u8>,
     /// Some text was not UTF-8.
     lossy: bool,
+    /// The fields that are no attributes.
+    trace: TraceContext,
+}
+
+impl CustomFieldWriter<AttributeName> for ValueWriter<'_> {
+    fn write(&mut self, names: &mut NameTable<AttributeName>, name: NameId, value: Value<'_>) {
+        if !self.trace.set(names[name].info.key_use, value, self.scratch) {
+            self.write_attribute(names, name, value);
+        }
+    }
+
+    #[inline(always)]
+    fn write_short(
+        &mut self,
+        names: &mut NameTable<AttributeName>,
+        name: NameId,
+        value: ShortValue<'_>,
+    ) -> bool {
+        if !matches!(names[name].info.key_use, KeyUse::Attribute) {
+            return false;
+        }
+        if value.is_text {
+            begin_pair(tag::ATTRIBUTE, take_free(names, name), value.length + 2, self.out);
+            self.out.extend([tag::STRING, value.length as u8]);
+            append_prefix(value.block, value.length, self.out);
+            return true;
+        }
+
+        let Some(number) = as_natural(value) else { return false };
+        begin_pair(tag::ATTRIBUTE, take_free(names, name), 1 + varint_len(number), self.out);
+        self.out.push(tag::INT);
+        write_varint(number, self.out);
+        true
+    }
 }
 
 impl ValueWriter<'_> {
-    /// Writes all attributes, and returns the fields that are none.
     fn write_attributes(
         &mut self,
         event: &Event<'_>,
         id: EventId,
         original: bool,
         names: &mut NameTable<AttributeName>,
-    ) -> TraceContext {
+    ) {
         names.begin();
         names.read_keys(event);
         let name = names.field(Field::ID, || otlp_name(Field::ID).into());
@@ -175,12 +210,7 @@ impl ValueWriter<'_> {
             let name = names.intern("log.record.cut");
             self.write_attribute(names, name, Value::Bool(true));
         }
-        let mut trace = TraceContext::default();
-        event_fields::for_each_custom(event, names, |names, name, value| {
-            if !trace.set(names[name].info.key_use, value, self.scratch) {
-                self.write_attribute(names, name, value);
-            }
-        });
+        event_fields::for_each_custom(event, names, self);
         let raw_name =
             (self.lossy || original).then(|| names.field(Field::RAW, || otlp_name(Field::RAW).into()));
         if let Some(name) = raw_name.filter(|name| names.take(*name)) {
@@ -192,7 +222,6 @@ impl ValueWriter<'_> {
                 self.out,
             );
         }
-        trace
     }
 
     /// Writes an attribute under a free name, unless it has no value.
@@ -203,10 +232,6 @@ impl ValueWriter<'_> {
             self.lossy |= matches!(text, Cow::Owned(_));
             begin_pair(tag::ATTRIBUTE, take_free(names, name), field_len(text.len()), self.out);
             write_field(tag::STRING, &text, self.out);
-        } else if let Some(number) = as_natural(value) {
-            begin_pair(tag::ATTRIBUTE, take_free(names, name), 1 + varint_len(number), self.out);
-            self.out.push(tag::INT);
-            write_varint(number, self.out);
         } else if let Some(value) = to_any_value(value, &mut self.lossy) {
             begin_pair(tag::ATTRIBUTE, take_free(names, name), value.encoded_len(), self.out);
             value.encode_raw(self.out);
@@ -225,13 +250,27 @@ fn take_free(names: &mut NameTable<AttributeName>, mut name: NameId) -> &PaddedT
 
 /// A JSON number that consists of digits and fits an `i64`.
 #[inline(always)]
-fn as_natural(value: Value<'_>) -> Option<u64> {
-    let Value::Json(digits @ ([b'1'..=b'9', ..] | b"0")) = value else { return None };
-    let add = |number: u64, digit: &u8| digit.is_ascii_digit().then(|| number * 10 + u64::from(digit - b'0'));
+fn as_natural(ShortValue { block, length, .. }: ShortValue<'_>) -> Option<u64> {
     // Nineteen digits cannot overflow.
-    (digits.len() <= 19)
-        .then(|| digits.iter().try_fold(0, add))?
-        .filter(|number| i64::try_from(*number).is_ok())
+    if length > leading_digits(block).min(19) || (block[0] == b'0') & (length > 1) {
+        return None;
+    }
+
+    // The shift gives the first group leading zeros.
+    let first = (length - 1) % 8 + 1;
+    let start = parse_eight_digits(u64::from_le_bytes(*block.first_chunk()?) << (64 - 8 * first));
+    let groups = block[first..length].as_chunks().0.iter();
+    let number = groups
+        .fold(start, |number, group| number * 100_000_000 + parse_eight_digits(u64::from_le_bytes(*group)));
+    i64::try_from(number).is_ok().then_some(number)
+}
+
+/// Joins neighbouring digits, then pairs, then fours. The first digit is in the lowest byte.
+#[inline(always)]
+fn parse_eight_digits(word: u64) -> u64 {
+    let pairs = (word & 0x0f0f_0f0f_0f0f_0f0f).wrapping_mul(10 << 8 | 1) >> 8;
+    let fours = (pairs & 0x00ff_00ff_00ff_00ff).wrapping_mul(100 << 16 | 1) >> 16;
+    (fours & 0xffff_0000_ffff).wrapping_mul(10_000 << 32 | 1) >> 32
 }
 
 #[cfg(test)]

@@ -110,3 +110,17 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn short_numbers_of_every_length_are_parsed() {
+    for block in [
+        b"92233720368547758071234567890123",
+        b"92233720368547758081234567890123",
+        b"1234567891.5e3456789012345678901",
+    ] {
+        for length in 1..=block.len() {
+            let expected = str::from_utf8(&block[..length]).unwrap().parse().ok().map(i64::unsigned_abs);
+            assert_eq!(as_natural(ShortValue { block, length, is_text: false }), expected);
+        }
+    }
+}
