@@ -48,10 +48,30 @@ pub fn field_for_key(key: &[u8]) -> Option<Field> {
     })
 }
 
+const SLOTS: usize = 2048;
+
+/// Hashes the length and both ends of a key.
+#[inline(always)]
+const fn slot(key: &[u8]) -> usize {
+    let (Some(first), Some(last)) = (key.first(), key.last()) else { return 0 };
+    (*first as usize * 27 + *last as usize + key.len() * 729) % SLOTS
+}
+
 macro_rules! roles {
     ($($length:literal { $($($key:literal)|+ => $role:expr,)+ })+) => {
         /// Returns the role of `key`.
+        #[inline(always)]
         pub fn role(key: &[u8]) -> Option<KeyRole> {
+            // Most keys have none, and a table shows that without branching on their length.
+            static MAY_HAVE_ROLE: [bool; SLOTS] = {
+                let mut table = [false; SLOTS];
+                $($($(table[slot($key)] = true;)+)+)+
+                table
+            };
+            if MAY_HAVE_ROLE[slot(key)] { find_role(key) } else { None }
+        }
+
+        fn find_role(key: &[u8]) -> Option<KeyRole> {
             use KeyRole::*;
             Some(match key.len() {
                 $($length => match key {

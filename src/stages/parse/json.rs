@@ -290,9 +290,19 @@ impl JsonReader {
 
     fn push_pairs(&mut self, batch: &mut Batch, span: Span, doc: &mut JsonRecord, picked: &PickedMembers) {
         let start = batch.pairs.len();
+        // A member without a role is chosen only among the first few.
+        let chosen = [picked.time, picked.level, picked.message, picked.logger];
+        let core = chosen.iter().fold(0, |all, at| all | 1u64.unbounded_shl(*at));
         for (at, (m, role)) in self.members.iter().enumerate() {
             let at = at as u32;
-            if m.kind == JsonType::Null || picked.is_core(at) || role.is_some() && picked.contains(at) {
+            if core.unbounded_shr(at) & 1 != 0 {
+                continue;
+            }
+            if role.is_none() && !matches!(m.kind, JsonType::Null | JsonType::Bool) {
+                push_span_pair(&mut batch.pairs, span, *m);
+                continue;
+            }
+            if m.kind == JsonType::Null || picked.contains(at) {
                 continue;
             }
             if at == picked.fields {
@@ -448,15 +458,23 @@ fn scalar(span: Span, m: JsonMember) -> Span {
 }
 
 /// Adds a member as a field.
-// One push per arm: building the value first and copying it into the list is several times slower.
 #[inline(always)]
 fn push_pair(pairs: &mut Vec<RecordField>, span: Span, m: JsonMember, text: &[u8]) {
-    let key = span.slice(m.key.0, m.key.1).escaped(true);
-    match m.kind {
-        JsonType::String => pairs.push(RecordField { key, value: Cell::Text(scalar(span, m)) }),
-        JsonType::Bool => pairs.push(RecordField { key, value: Cell::Bool(text[m.value.0] == b't') }),
-        _ => pairs.push(RecordField { key, value: Cell::Json(span.slice(m.value.0, m.value.1)) }),
+    if m.kind != JsonType::Bool {
+        return push_span_pair(pairs, span, m);
     }
+    let key = span.slice(m.key.0, m.key.1).escaped(true);
+    pairs.push(RecordField { key, value: Cell::Bool(text[m.value.0] == b't') });
+}
+
+/// Adds a member whose value stays text. Whether it is a string is unpredictable, so no branch depends on that.
+#[inline(always)]
+fn push_span_pair(pairs: &mut Vec<RecordField>, span: Span, m: JsonMember) {
+    let is_string = m.kind == JsonType::String;
+    let quote = usize::from(is_string);
+    let value = span.slice(m.value.0 + quote, m.value.1 - quote).escaped(is_string | span.is_escaped());
+    let key = span.slice(m.key.0, m.key.1).escaped(true);
+    pairs.push(RecordField { key, value: if is_string { Cell::Text(value) } else { Cell::Json(value) } });
 }
 
 /// Adds the members of a JSON object that follows a text header as record fields.
