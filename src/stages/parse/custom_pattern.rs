@@ -11,8 +11,10 @@ mod program;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
 use std::sync::OnceLock;
 
+use memchr::{memchr, memrchr};
 use regex::bytes::Regex;
 
 use super::formats;
@@ -76,8 +78,8 @@ impl GroupSearch {
 pub struct PatternRule {
     /// The first that matches counts.
     alternatives: Vec<Alternative>,
-    /// Whether an empty group sets nothing, as in grok.
-    skips_empty: bool,
+    /// In grok, an empty group sets nothing, and the message keeps the lines outside the match.
+    is_grok: bool,
     /// Set once an exhausted search was logged.
     gave_up: OnceLock<()>,
     /// Warnings for groups whose matches never parse as their type.
@@ -90,7 +92,7 @@ pub struct PatternRule {
 #[derive(Clone, Debug, PartialEq)]
 pub struct PatternError {
     /// Byte range in the rule's text.
-    pub part: std::ops::Range<usize>,
+    pub part: Range<usize>,
     /// The error message.
     pub message: String,
     /// The suggested fix.
@@ -302,7 +304,7 @@ impl PatternRule {
         settings: &Settings<'_>,
         diags: &mut Diags,
     ) -> PatternRule {
-        let mut rule = PatternRule { skips_empty: true, ..PatternRule::default() };
+        let mut rule = PatternRule { is_grok: true, ..PatternRule::default() };
         for (at, pattern) in patterns.iter().enumerate() {
             match grok::compile(pattern, definitions) {
                 Ok(alternative) => rule.alternatives.push(alternative),
@@ -378,13 +380,15 @@ impl PatternRule {
         row.flags.set(RowFlags::PARSED);
         let start = batch.pairs.len();
         for (group, target) in &matched.groups {
-            let Some(range) = groups.get(*group).filter(|range| !self.skips_empty || !range.is_empty())
-            else {
+            let Some(range) = groups.get(*group).filter(|range| !self.is_grok || !range.is_empty()) else {
                 continue;
             };
             let part = span.slice(range.start, range.end);
             let text = batch.text.stored(part);
             match target {
+                GroupTarget::Message if self.is_grok => {
+                    row.message = with_unmatched_lines(batch, span, groups.get(0).unwrap_or(range), part);
+                }
                 GroupTarget::Message => row.message = part,
                 GroupTarget::Logger => extra.logger = part,
                 GroupTarget::Level => match parse_level(text) {
@@ -417,13 +421,15 @@ impl PatternRule {
 
     /// The first pattern that matches.
     fn find(&self, batch: &Batch, span: Span, groups: &mut Groups) -> Option<&Alternative> {
+        const WARNING: &str = "`parse` skips a grok pattern for records on which it takes too many steps; start it with ^, \
+                               and avoid nested repetition";
         self.alternatives.iter().find(|alternative| {
-let found = alternative.search.find(batch.text.stored(span), groups);
-if found.is_err() && self.gave_up.set(()).is_ok() {
-tracing::warn!(log = %batch.partition.name, "`parse` skips a grok pattern for records on which it takes too many steps; start it with ^, and use fewer DATA and GREEDYDATA");
-}
-found == Ok(true)
-})
+            let found = alternative.search.find(batch.text.stored(span), groups);
+            if found.is_err() && self.gave_up.set(()).is_ok() {
+                tracing::warn!(log = %batch.partition.name, "{WARNING}");
+            }
+            found == Ok(true)
+        })
     }
 
     /// Counts a value that does not fit its group, and logs the first. The value itself may be secret.
@@ -433,6 +439,19 @@ found == Ok(true)
             tracing::warn!(log = %batch.partition.name, "`parse` leaves out values of `{name}` that do not fit its type; check the pattern (a duration needs a unit)");
         }
     }
+}
+
+/// The message between the lines of its record that the match has not reached, such as a stack trace.
+fn with_unmatched_lines(batch: &mut Batch, record: Span, matched: Range<usize>, message: Span) -> Span {
+    let text = batch.text.stored(record);
+    let last = matched.end.saturating_sub(1);
+    let before = memrchr(b'\n', &text[..text.len().min(matched.start + 1)]).map_or(0, |at| at + 1);
+    let after = memchr(b'\n', &text[last..]).map_or(text.len(), |at| last + at);
+    if before == 0 && after + 1 >= text.len() {
+        return message;
+    }
+    let whole = [&text[..before], batch.text.stored(message), &text[after..]].concat();
+    batch.text.push(&whole)
 }
 
 fn parse_level(text: &[u8]) -> Option<Level> {

@@ -3,6 +3,7 @@
 //! As in Logstash, a pattern may match anywhere, `^` and `$` match at each line, and `.` also matches a line end.
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 use super::matcher::Matcher;
 use super::program::Subpattern;
@@ -12,6 +13,15 @@ use crate::config::suggest;
 /// Limits of an expansion, which can double with each definition.
 const MAX_BYTES: usize = 256 << 10;
 const MAX_DEPTH: usize = 32;
+
+/// The standard `IPV6` ends inside an embedded IPv4 address, and takes the rest of the record for a zone. The first
+/// look-ahead spares an IPv4 address its many alternatives.
+static IPV6: LazyLock<String> = LazyLock::new(|| {
+    let (_, standard) =
+        ::grok::patterns().iter().find(|(name, _)| *name == "IPV6").expect("a standard pattern");
+    let address = standard.trim_end_matches("(%.+)?");
+    format!(r"(?=\h{{0,4}}:){address}(?!\h|(?::\d+)?\.\d+\.\d)(?:%[\w.-]*\w)?")
+});
 
 /// A pattern's text so far, in the regex crate's syntax.
 struct Expansion<'a> {
@@ -78,7 +88,7 @@ impl<'a> Expansion<'a> {
                 (first, 1)
             }
             "~" => (r"\~", 1),
-            "-" if in_class && (self.regex.ends_with('-') || self.follows_class_escape()) => (r"\-", 1),
+            "-" if in_class && self.cannot_start_range() => (r"\-", 1),
             _ if in_class => (first, first.len()),
             "(" => return self.add_group(text),
             "*" | "+" | "?" if text[1..].starts_with('+') => {
@@ -96,8 +106,11 @@ impl<'a> Expansion<'a> {
         Ok(length)
     }
 
-    fn follows_class_escape(&self) -> bool {
-        matches!(self.regex.as_bytes(), [.., b'\\', b'w' | b'd' | b's' | b'W' | b'D' | b'S'])
+    fn cannot_start_range(&self) -> bool {
+        match self.regex.as_bytes() {
+            [.., b'\\', letter] => b"wdsWDS".contains(letter),
+            other => other.ends_with(b"-"),
+        }
     }
 
     fn add_escape(&mut self, text: &str) -> Result<usize, PatternError> {
@@ -180,7 +193,7 @@ impl<'a> Expansion<'a> {
 
     fn definition(&self, name: &str, reference: &str) -> Result<&'a str, PatternError> {
         let own = self.definitions.iter().map(|(name, text)| (name.as_str(), text.as_str()));
-        let all = own.chain(::grok::patterns().iter().copied());
+        let all = own.chain([("IPV6", IPV6.as_str())]).chain(::grok::patterns().iter().copied());
         let found = all.clone().find(|(known, _)| *known == name);
         found.map(|(_, text)| text).ok_or_else(|| {
             let near = suggest::near_miss(name, all.map(|(known, _)| known));
@@ -251,6 +264,10 @@ mod tests {
             (".*%{IP:a}", "from 192.0.2.254:80", Some("192.0.2.254")),
             ("%{IP:a} ", "at 2001:db8::1 now", Some("2001:db8::1")),
             ("%{IPV4:a}", "1.2.3.456", None),
+            ("%{IP:a}:%{NUMBER}", "::ffff:192.0.2.1:35606", Some("::ffff:192.0.2.1")),
+            ("%{IP:a}", "from 64:ff9b::192.0.2.15.", Some("64:ff9b::192.0.2.15")),
+            ("%{IP:a}", "from fe80::1%eth0 port 22", Some("fe80::1%eth0")),
+            (r"(?<a>[\--9]+)", "-.5", Some("-.5")),
             (".*%{NUMBER:a}ms", "took -12.5ms", Some("-12.5")),
             ("%{QS:a}", r#"said \"no "a \"b\"" c"#, Some(r#""a \"b\"""#)),
             (r"(?<a>(?>a+)a)", "aaa", None),
@@ -271,6 +288,12 @@ mod tests {
         assert_eq!(find("(?<x>(a+)+(?>b))", &text), Ok(Some("ab")));
         assert_eq!(find("(?<x>(a+)+(?>c))", &text), Ok(None));
         assert_eq!(find("(?<x>(a+)+(?=c))", &text), Err(Exhausted));
+    }
+
+    #[test]
+    fn wildcards_in_a_row_stay_within_the_budget() {
+        let text = format!("a b c took 5ms{}", " and more".repeat(10_000));
+        assert_eq!(find("%{GREEDYDATA:a} %{DATA} %{GREEDYDATA} took %{NUMBER}ms", &text), Ok(Some("a")));
     }
 
     #[test]

@@ -39,7 +39,7 @@ pub(super) struct Exhausted;
 /// The groups of the last match, and the buffer for the next search.
 #[derive(Debug, Default)]
 pub(super) struct Groups {
-    /// The start and the end of each group, then the start of each loop's current turn.
+    /// The start and the end of each group, then the places that loops and wildcards save.
     slots: Vec<Option<usize>>,
     stack: Vec<Backtrack>,
 }
@@ -119,7 +119,11 @@ impl Matcher {
         let last =
             if matches!(program.instructions[0], Instruction::Look(Look::Start)) { 0 } else { text.len() };
         for at in from..=last {
-            if search.may_continue(0, at) && search.is_boundary(at) && search.run(0, at, None)?.is_some() {
+            if search.may_continue(0, at)
+                && search.is_boundary(at)
+                && let Some(end) = search.run(0, at, None)?
+            {
+                search.groups.slots[..2].copy_from_slice(&[Some(at), Some(end)]);
                 return Ok(true);
             }
         }
@@ -176,8 +180,8 @@ impl Search<'_> {
                         self.text.get(at..at + bytes.len()).filter(|found| found.iter().eq(bytes.iter()));
                     found.map(|found| (pc + 1, at + found.len()))
                 }
-                Instruction::Run { class, min, max, is_greedy } => {
-                    self.enter_run(pc, at, class, *min..*max, *is_greedy)?
+                Instruction::Run { class, min, max, is_greedy, tried } => {
+                    self.enter_run(pc, at, class, *min..*max, *is_greedy, *tried)?
                 }
                 Instruction::Look(look) => self.holds(*look, at).then_some((pc + 1, at)),
                 Instruction::Jump(target) => Some((*target, at)),
@@ -235,18 +239,27 @@ impl Search<'_> {
         class: &CharClass,
         counts: Range<usize>,
         is_greedy: bool,
+        tried: Option<usize>,
     ) -> Result<Option<(usize, usize)>, Exhausted> {
         let (shortest, count) = class.skip(self.text, at, counts.start);
         self.spend(count)?;
         if count < counts.start {
             return Ok(None);
         }
-        if !is_greedy && counts.end == usize::MAX {
-            return self.end_run(pc, class, shortest, self.text.len());
-        }
 
-        let (longest, count) = class.skip(self.text, shortest, counts.len());
-        self.spend(count)?;
+        let longest = if let Some(slot) = tried {
+            let earliest = &mut self.groups.slots[slot];
+            if earliest.is_some_and(|earliest| earliest <= shortest) {
+                return Ok(None);
+            }
+            earliest.replace(shortest).unwrap_or(self.text.len())
+        } else if !is_greedy && counts.end == usize::MAX {
+            self.text.len()
+        } else {
+            let (longest, count) = class.skip(self.text, shortest, counts.len());
+            self.spend(count)?;
+            longest
+        };
         if is_greedy {
             self.end_run(pc, class, longest, shortest)
         } else {
@@ -369,7 +382,7 @@ mod tests {
     /// Engines disagree about a loop whose turn is empty, so each turn takes a character.
     fn patterns() -> impl Strategy<Value = String> {
         let counts = r"(|[*+?]\??|\{2\}|\{1,2\}\??)";
-        let atom = (r"a|b|é|\.|\[\^a\]|\[ab\]|\\w|\\s", counts, r"|||||\^|\$|\\b|\\B");
+        let atom = (r"a|b|é|\.|\(\?s:\.\)|\(\?s:\.\)|\[\^a\]|\[ab\]|\\w|\\s", counts, r"|||||\^|\$|\\b|\\B");
         let atom = atom.prop_map(|(class, count, look)| format!("{class}{count}{look}"));
         atom.prop_recursive(3, 12, 2, move |inner| {
             prop_oneof![

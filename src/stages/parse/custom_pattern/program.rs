@@ -14,6 +14,8 @@ pub(super) struct Program {
     /// The number of places that it saves.
     pub slots: usize,
     pub has_subpatterns: bool,
+    /// The number of loops and subpatterns around the next instruction.
+    depth: usize,
 }
 
 #[derive(Clone, Debug)]
@@ -24,6 +26,9 @@ pub(super) enum Instruction {
         min: usize,
         max: usize,
         is_greedy: bool,
+        /// For a wildcard such as `.*`, the slot of the earliest end that was tried. Outside loops and subpatterns, a
+        /// search returns to a run only after all its ends have failed.
+        tried: Option<usize>,
     },
     Look(Look),
     /// Tries the first target, and then the second.
@@ -131,6 +136,10 @@ impl CharClass {
         Some(CharClass { narrow, wide: Vec::new() })
     }
 
+    fn has_all(&self) -> bool {
+        self.narrow == ByteSet::ALL || self.wide == [ClassUnicodeRange::new('\0', char::MAX)]
+    }
+
     pub fn has_wide_chars(&self) -> bool {
         !self.wide.is_empty()
     }
@@ -217,9 +226,18 @@ impl Program {
         Ok(())
     }
 
+    fn add_nested(&mut self, hir: &Hir) -> Result<(), String> {
+        self.depth += 1;
+        self.add(hir).map(|()| self.depth -= 1)
+    }
+
     fn add_group(&mut self, group: &Capture) -> Result<(), String> {
         let start = self.reserve();
-        self.add(&group.sub)?;
+        if Subpattern::of(group).is_some() {
+            self.add_nested(&group.sub)?
+        } else {
+            self.add(&group.sub)?
+        }
 
         if let Some(kind) = Subpattern::of(group) {
             let max_len = group.sub.properties().maximum_len().unwrap_or(usize::MAX);
@@ -252,12 +270,15 @@ impl Program {
 
     fn add_repetition(&mut self, Repetition { min, max, greedy, sub }: &Repetition) -> Result<(), String> {
         if let Some(class) = CharClass::of(sub) {
+            let tried = (self.depth == 0 && max.is_none() && class.has_all()).then_some(self.slots);
+            self.slots += usize::from(tried.is_some());
             let max = max.map_or(usize::MAX, |max| max as usize);
             self.instructions.push(Instruction::Run {
                 class: Box::new(class),
                 min: *min as usize,
                 max,
                 is_greedy: *greedy,
+                tried,
             });
             return Ok(());
         }
@@ -274,7 +295,7 @@ impl Program {
             let slot = self.slots;
             self.slots += 1;
             self.instructions.push(Instruction::Save(slot));
-            self.add(sub)?;
+            self.add_nested(sub)?;
             self.instructions.push(Instruction::Repeat { slot, start });
             splits.push(start);
         }
