@@ -195,6 +195,16 @@ fn check_compare<S>(
         } else if ordered && matches!(literal.value, LiteralValue::Bool(_)) {
             let message = "true and false have no order".to_owned();
             error(problems, &compare.op_range, message, "needs ordered values", Some("write ==".into()));
+        } else if fits(&literal.value, FieldType::Int)
+            && Field::named(subject).alias_target() == Some(Field::LEVEL)
+        {
+            problems.push(ExprError {
+                severity: Severity::Warning,
+                range: literal.range.clone(),
+                message: format!("if `{subject}` gives a record its level, it matches no number"),
+                label: "a number".to_owned(),
+                help: Some("write level >= WARN, or compare int(level.text)".to_owned()),
+            });
         }
     }
 }

@@ -155,7 +155,15 @@ impl ClusterSettings {
     pub fn token_source(&self, given: &Settings<'_>, diags: &mut Diags) -> Option<Arc<dyn TokenSource>> {
         let Sasl { user, password, oauth2, aws, .. } = self.sasl.as_ref()?;
         let given = given.at(&["sasl"]);
-        let has_mechanism = given.node.get("mechanism").is_some();
+        let has_tls = !matches!(self.tls, None | Some(TlsChoice::Given(false)));
+        if aws.is_some() && !has_tls && !self.librdkafka.contains_key("security.protocol") {
+            let help = Some("add `tls: true`".to_owned());
+            diags.warning(given.range(), "Amazon MSK accepts tokens only over TLS", "here", help);
+        }
+
+        let is_other =
+            |(key, value): (&String, &Value)| key.starts_with("sasl.mechanism") && value != "OAUTHBEARER";
+        let has_mechanism = given.node.get("mechanism").is_some() || self.librdkafka.iter().any(is_other);
         let tokens = match (user, password, oauth2, aws) {
             (Some(_), Some(_), None, None) => None,
             (None, None, Some(own), None) if !has_mechanism => {
@@ -165,7 +173,8 @@ impl ClusterSettings {
                 SaslTokens::from_aws(own, self.brokers.first()?, &given.at(&["aws"]), diags)
             }
             _ => {
-                let help = Some("write `user` and `password`, or only `oauth2`, or only `aws`".to_owned());
+                let help =
+                    Some("write `user` and `password`, or `oauth2` or `aws` without a mechanism".to_owned());
                 diags.error(given.range(), "`sasl` needs exactly one way to sign in", "here", help);
                 None
             }

@@ -708,7 +708,17 @@ impl Extract {
 impl Scan for Extract {
     type State = ExtractState;
 
-    fn check(&self, input: &Schema, _settings: &Settings<'_>, _diags: &mut Diags) -> Schema {
+    fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
+        if input.unnested {
+            let help = Some("put it before `unnest`, unless the elements are the calls".to_owned());
+            diags.warning(
+                settings.range(),
+                "a record's call counts once per element",
+                "after `unnest`",
+                help,
+            );
+        }
+
         let mut schema = input.clone();
         for field in [
             Field::TOOL_NAME,

@@ -428,7 +428,7 @@ fn a_lookup_takes_the_longest_prefix_and_reports_that_nothing_matches() {
         "::ffff:192.0.2.9",
         "[2001:db8::1]:80",
         "::1",
-        "fe80::1%eth0",
+        "[fe80::1%eth0]:80",
         "10.0.0.1",
         "host",
     ];
@@ -453,6 +453,11 @@ fn a_lookup_takes_the_longest_prefix_and_reports_that_nothing_matches() {
     look_up("net,site\n192.0.2.0/33,a\n", "match: network")
         .assert_code(78)
         .assert_stderr_contains("192.0.2.0/33");
+    for table in
+        ["192.0.2.0/24,a\n10.0.0.0/8,b\n", r#"{"192.0.2.0/24":"a"}"#, "'192.0.2.0/24' : a\n10.0.0.0/8: b\n"]
+    {
+        look_up(table, "match: network").assert_code(78).assert_stderr_contains("header row");
+    }
 }
 
 #[test]
@@ -512,6 +517,30 @@ sinks: { out: { console: { format: json } } }";
     };
     assert_eq!(of("java"), ["A\nb", "A\nc"]);
     assert_eq!(of("web"), ["A", "b", "A", "c"]);
+}
+
+#[test]
+fn a_grok_message_keeps_the_lines_outside_the_match() {
+    let events =
+        shape("ERROR boom\n\tat a.b(C.java:1)", "- parse: { grok: '^%{LOGLEVEL:level} %{DATA:message}$' }");
+    assert_eq!(column(&events, "message"), json!(["boom\n\tat a.b(C.java:1)"]));
+}
+
+#[test]
+fn check_warns_of_stages_that_would_drop_or_repeat_events() {
+    for (stages, remedy) in [
+        ("unnest: a, extract: tools", "before `unnest`"),
+        ("unnest: a, dedupe: { within: 1m }", "name the element"),
+        ("filter: PRIORITY <= 4", "int(level.text)"),
+    ] {
+        let dir = test_dir();
+        let pipeline =
+            format!("{SOURCE}\nstages: [ parse: auto, {stages} ]\nsinks: {{ out: {{ console: {{}} }} }}");
+        mcpp(["check", &write_file(dir.path(), "p.yaml", pipeline)])
+            .output()
+            .assert_code(0)
+            .assert_stderr_contains(remedy);
+    }
 }
 
 #[test]

@@ -14,6 +14,8 @@ use crate::stages::fields::miss_watch::MissWatch;
 use super::table_file::{RowOffset, TableFile};
 use super::{cell, write_text};
 
+const FORMATS: &str = r#"write CSV with a header row, or JSON such as {"KEY": {"team": "shop"}}"#;
+
 /// Fields from a CSV or JSON file, for example
 /// `lookup: { file: teams.csv, key: deployment, on: name, fields: [team, owner] }`.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
@@ -77,13 +79,31 @@ impl LookupTable {
                 return None;
             }
         };
+        if lookup.matching == KeyMatch::Network
+            && let Some(name) = file.names.iter().find(|name| starts_with_network(name))
+        {
+            let message = format!("{} has no column names: it has {name:?} in their place", lookup.file);
+            diags.error(location("file"), message, "this file", Some(FORMATS.to_owned()));
+            return None;
+        }
+
         let find = |name: &str| file.names.iter().position(|n| n == name);
         let on = match &lookup.on {
             Some(on) => find(on),
             None => find(&lookup.key).or(file.first_is_key().then_some(0)),
         };
         let Some(on) = on else {
-            report_column(location("on"), key_column, &file.names, diags);
+            if rows.len() == 1 && lookup.on.is_none() {
+                let message = format!("{} is one object, which has no member `{key_column}`", lookup.file);
+                diags.error(
+                    location("file"),
+                    message,
+                    "this file",
+                    Some(format!("set `on`; for a dictionary, {FORMATS}")),
+                );
+            } else {
+                report_column(location("on"), key_column, &file.names, diags);
+            }
             return None;
         };
         let mut wanted = Vec::new();
@@ -273,6 +293,12 @@ fn parse_network(text: &[u8]) -> Option<IpNet> {
     let address = network.network().to_canonical();
     let extra_bits = if address == network.network() { 0 } else { 96 };
     IpNet::new(address, network.prefix_len() - extra_bits).ok()
+}
+
+/// Whether a column's name is rather a row of CSV or of a YAML dictionary.
+fn starts_with_network(name: &str) -> bool {
+    let first = name.split(['"', '\'', ' ']).find(|word| !word.is_empty()).unwrap_or_default();
+    parse_network(first.strip_suffix(':').unwrap_or(first).as_bytes()).is_some()
 }
 
 /// The one spelling of a network.

@@ -39,6 +39,16 @@ impl Scan for KeyLimit {
 
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
         field_refs::check_fields(&self.names, &[self.setting], input, settings, diags);
+        if input.unnested && self.reason == DropReason::Duplicate && settings.node.get(self.setting).is_none()
+        {
+            let help = Some("name the element in `by`".to_owned());
+            diags.warning(
+                settings.range(),
+                "the elements of a list share their level and message",
+                "after `unnest`",
+                help,
+            );
+        }
         input.to_filtered()
     }
 
