@@ -12,6 +12,7 @@ use regex::bytes::{Regex, RegexBuilder};
 use regex_syntax::hir::{Hir, HirKind, Look, Repetition};
 
 use super::program::{CharClass, Instruction, Program, Subpattern, first_char};
+use crate::lexer::short_text::find_any;
 
 /// Steps per byte of text. A short text counts as [`MIN_BUDGETED_BYTES`].
 const FIRST_BUDGET: usize = 16;
@@ -277,6 +278,9 @@ impl Search<'_> {
         limit: usize,
     ) -> Result<Option<(usize, usize)>, Exhausted> {
         let mut at = first;
+        if class.has_all && first < limit && let Some(next) = self.program.first_bytes[pc + 1].as_single() {
+            at = find_any(&self.text[first..limit], [next]).map_or(limit, |length| first + length);
+        }
         while !self.may_continue(pc + 1, at) {
             let Some(next) = self.resize(class, at, limit) else {
                 return self.spend(at.abs_diff(first)).map(|()| None);

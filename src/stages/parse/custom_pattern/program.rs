@@ -88,8 +88,7 @@ pub(super) struct ByteSet([u64; 4]);
 
 impl ByteSet {
     const ALL: ByteSet = ByteSet([u64::MAX; 4]);
-    const NOT_ASCII: ByteSet = ByteSet([0, 0, u64::MAX, u64::MAX]);
-
+    
     fn of(bytes: impl IntoIterator<Item = u8>) -> ByteSet {
         let mut set = ByteSet::default();
         for byte in bytes {
@@ -103,6 +102,14 @@ impl ByteSet {
         self.0[usize::from(byte / 64)] >> (byte % 64) & 1 == 1
     }
 
+    /// The only member, if it is ASCII.
+    #[inline(always)]
+    pub fn as_single(&self) -> Option<u8> {
+        let [low, high, 0, 0] = self.0 else { return None };
+        let bits = u128::from(high) << 64 | u128::from(low);
+        bits.is_power_of_two().then(|| bits.trailing_zeros() as u8)
+    }
+
     fn union(self, other: ByteSet) -> ByteSet {
         ByteSet(std::array::from_fn(|at| self.0[at] | other.0[at]))
     }
@@ -112,7 +119,9 @@ impl ByteSet {
 #[derive(Clone, Debug)]
 pub(super) struct CharClass {
     /// The members of one byte.
-    narrow: ByteSet,
+    narrow: [bool; 256],
+/// Whether it matches anything.
+pub has_all: bool,
     /// The ranges that reach beyond ASCII.
     wide: Vec<ClassUnicodeRange>,
 }
@@ -129,15 +138,20 @@ impl CharClass {
                 let ascii =
                     class.iter().flat_map(|range| range.start()..=range.end()).take_while(char::is_ascii);
                 let wide = class.iter().filter(|range| !range.end().is_ascii()).copied().collect();
-                return Some(CharClass { narrow: ByteSet::of(ascii.map(|letter| letter as u8)), wide });
+                return Some(CharClass::new(ByteSet::of(ascii.map(|letter| letter as u8)), wide));
             }
             _ => return None,
         };
-        Some(CharClass { narrow, wide: Vec::new() })
+        Some(CharClass::new(narrow, Vec::new()))
     }
 
-    fn has_all(&self) -> bool {
-        self.narrow == ByteSet::ALL || self.wide == [ClassUnicodeRange::new('\0', char::MAX)]
+    fn new(narrow: ByteSet, wide: Vec<ClassUnicodeRange>) -> CharClass {
+        let has_all = narrow == ByteSet::ALL || wide == [ClassUnicodeRange::new('\0', char::MAX)];
+        CharClass { narrow: std::array::from_fn(|byte| narrow.has(byte as u8)), has_all, wide }
+    }
+
+    fn first_bytes(&self) -> ByteSet {
+        ByteSet::of((0..=u8::MAX).filter(|byte| self.narrow[usize::from(*byte)] || !byte.is_ascii() && self.has_wide_chars()))
     }
 
     pub fn has_wide_chars(&self) -> bool {
@@ -148,7 +162,7 @@ impl CharClass {
     #[inline(always)]
     pub fn step(&self, text: &[u8], at: usize) -> Option<usize> {
         match *text.get(at)? {
-            byte if self.narrow.has(byte) => Some(at + 1),
+            byte if self.narrow[usize::from(byte)] => Some(at + 1),
             ..0x80 => None,
             _ => self.wide_length(&text[at..]).map(|length| at + length),
         }
@@ -270,7 +284,7 @@ impl Program {
 
     fn add_repetition(&mut self, Repetition { min, max, greedy, sub }: &Repetition) -> Result<(), String> {
         if let Some(class) = CharClass::of(sub) {
-            let tried = (self.depth == 0 && max.is_none() && class.has_all()).then_some(self.slots);
+            let tried = (self.depth == 0 && max.is_none() && class.has_all).then_some(self.slots);
             self.slots += usize::from(tried.is_some());
             let max = max.map_or(usize::MAX, |max| max as usize);
             self.instructions.push(Instruction::Run {
@@ -331,12 +345,8 @@ impl Program {
                     Instruction::Match => ByteSet::ALL,
                     Instruction::Literal(bytes) => ByteSet::of([bytes[0]]),
                     Instruction::Run { class, min, .. } => {
-                        let own = if class.has_wide_chars() {
-                            class.narrow.union(ByteSet::NOT_ASCII)
-                        } else {
-                            class.narrow
-                        };
-                        if *min == 0 { own.union(sets[pc + 1]) } else { own }
+                        let own = class.first_bytes();
+if *min == 0 { own.union(sets[pc + 1]) } else { own }
                     }
                     Instruction::Look(Look::End) => ByteSet::default(),
                     Instruction::Look(_)
