@@ -46,7 +46,7 @@ pub struct KafkaTls {
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Sasl {
-    /// The SASL mechanism for a password. Tokens use OAUTHBEARER.
+    /// The SASL mechanism.
     #[serde(default)]
     pub mechanism: Mechanism,
     /// User name.
@@ -72,6 +72,9 @@ pub enum Mechanism {
     #[default]
     #[serde(rename = "scram-sha-512")]
     ScramSha512,
+    /// The tokens of `oauth2` or `aws`, which imply it.
+    #[serde(rename = "oauthbearer")]
+    OAuthBearer,
 }
 
 /// Connection settings of a cluster.
@@ -141,6 +144,7 @@ impl ClusterSettings {
                 Mechanism::Plain => "PLAIN",
                 Mechanism::ScramSha256 => "SCRAM-SHA-256",
                 Mechanism::ScramSha512 => "SCRAM-SHA-512",
+                Mechanism::OAuthBearer => "OAUTHBEARER",
             };
             set("sasl.mechanisms", mechanism);
             set("sasl.username", user);
@@ -153,7 +157,7 @@ impl ClusterSettings {
 
     /// Checks `sasl`, and returns the source of its tokens if it has one.
     pub fn token_source(&self, given: &Settings<'_>, diags: &mut Diags) -> Option<Arc<dyn TokenSource>> {
-        let Sasl { user, password, oauth2, aws, .. } = self.sasl.as_ref()?;
+        let Sasl { mechanism, user, password, oauth2, aws } = self.sasl.as_ref()?;
         let given = given.at(&["sasl"]);
         let has_tls = !matches!(self.tls, None | Some(TlsChoice::Given(false)));
         if aws.is_some() && !has_tls && !self.librdkafka.contains_key("security.protocol") {
@@ -161,20 +165,22 @@ impl ClusterSettings {
             diags.warning(given.range(), "Amazon MSK accepts tokens only over TLS", "here", help);
         }
 
+        let uses_tokens = *mechanism == Mechanism::OAuthBearer;
         let is_other =
             |(key, value): (&String, &Value)| key.starts_with("sasl.mechanism") && value != "OAUTHBEARER";
-        let has_mechanism = given.node.get("mechanism").is_some() || self.librdkafka.iter().any(is_other);
+        let wants_password =
+            !uses_tokens && given.node.get("mechanism").is_some() || self.librdkafka.iter().any(is_other);
         let tokens = match (user, password, oauth2, aws) {
-            (Some(_), Some(_), None, None) => None,
-            (None, None, Some(own), None) if !has_mechanism => {
+            (Some(_), Some(_), None, None) if !uses_tokens => None,
+            (None, None, Some(own), None) if !wants_password => {
                 SaslTokens::from_oauth2(own, &given.at(&["oauth2"]), diags)
             }
-            (None, None, None, Some(own)) if !has_mechanism => {
+            (None, None, None, Some(own)) if !wants_password => {
                 SaslTokens::from_aws(own, self.brokers.first()?, &given.at(&["aws"]), diags)
             }
             _ => {
                 let help =
-                    Some("write `user` and `password`, or `oauth2` or `aws` without a mechanism".to_owned());
+                    Some("write `oauth2` or `aws` for the mechanism `oauthbearer`, and `user` and `password` for the others".to_owned());
                 diags.error(given.range(), "`sasl` needs exactly one way to sign in", "here", help);
                 None
             }
@@ -200,6 +206,17 @@ impl ClusterSettings {
         };
         self.librdkafka.iter().map(|(key, value)| (key.clone(), text(value))).collect()
     }
+}
+
+/// The remedy for a raw option that this build of librdkafka refuses.
+pub fn help_for_option(key: &str) -> Option<String> {
+    let help = match key.strip_prefix("sasl.oauthbearer.")? {
+        "extensions" => {
+            "SASL extensions are not supported; sign in with an API key as `sasl.user` and `sasl.password`"
+        }
+        _ => "mcpp gets the tokens itself; write `sasl.oauth2`",
+    };
+    Some(help.to_owned())
 }
 
 /// The certificates that the system's OpenSSL trusts, as PEM. An OpenSSL inside the binary would look for them in the

@@ -34,7 +34,7 @@ use crate::event::{BoxFuture, Event, EventId, EventKey, NO_TIME, Nanos, Schema, 
 use crate::net::kafka::{BrokerOutage, TokenSource, client_config, describe_cluster};
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::RequestBody;
-use crate::output::kafka_cluster::ClusterSettings;
+use crate::output::kafka_cluster::{ClusterSettings, help_for_option};
 use crate::output::line_format::LineFormat;
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
 use crate::output::{AnySink, Chunk, FrameResult, Rejection, SendError, SinkKind};
@@ -271,7 +271,7 @@ fn configure(settings: &KafkaSettings, given: &Settings<'_>, diags: &mut Diags) 
             Err(error) => error.to_string(),
         };
         let range = given.range_at(&["librdkafka", &key]);
-        diags.error(range, format!("`{key}` cannot be set: {reason}"), "this option", None);
+        diags.error(range, format!("`{key}` cannot be set: {reason}"), "this option", help_for_option(&key));
         return None;
     }
     Some(config)

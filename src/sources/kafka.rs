@@ -25,7 +25,7 @@ use crate::input::decode::template_of;
 use crate::input::path_patterns::{longest, validate_line_limit};
 use crate::input::{RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, stream_schema};
 use crate::net::kafka::client_config;
-use crate::output::kafka_cluster::ClusterSettings;
+use crate::output::kafka_cluster::{ClusterSettings, help_for_option};
 use connection::ConsumerConfig;
 
 mod connection;
@@ -139,7 +139,12 @@ fn configure(settings: &KafkaSettings, given: &Settings<'_>, diags: &mut Diags) 
             Err(error) => error.to_string(),
         };
         let location = given.range_at(&["librdkafka", &key]);
-        diags.error(location, format!("`{key}` cannot be set: {reason}"), "this option", None);
+        diags.error(
+            location,
+            format!("`{key}` cannot be set: {reason}"),
+            "this option",
+            help_for_option(&key),
+        );
         return None;
     }
     Some(config)

@@ -166,3 +166,21 @@ fn settings_map_to_librdkafka_options() {
         assert_eq!(config.get(key), Some(value), "{key}");
     }
 }
+
+#[test]
+fn a_mechanism_must_fit_the_credentials() {
+    let oauth2 = "oauth2: {token_url: 'https://a.example/t', client_id: a, client_secret: b}";
+    let password = "user: a, password: b";
+    for (mechanism, credentials, fits) in [
+        ("oauthbearer", oauth2, true),
+        ("plain", oauth2, false),
+        ("oauthbearer", password, false),
+        ("plain", password, true),
+    ] {
+        let mut diags = Diags::default();
+        let text = format!("{{brokers: ['b:1'], topic: t, sasl: {{mechanism: {mechanism}, {credentials}}}}}");
+        let node = parse(&text, 0, &mut diags).unwrap();
+        build(&Settings { node: &node, dir: Path::new("/conf") }, &mut diags);
+        assert_eq!(!diags.has_errors(), fits, "{text}");
+    }
+}
