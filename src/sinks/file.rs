@@ -316,10 +316,12 @@ impl FileSink {
         }
     }
 
+    fn create_folder(&self) -> io::Result<()> {
+        self.path.parent().map_or(Ok(()), fs::create_dir_all)
+    }
+
     fn open_file(&self, saved: Option<&Value>) -> io::Result<OpenOutput> {
-        if let Some(dir) = self.path.parent().filter(|dir| !dir.as_os_str().is_empty()) {
-            fs::create_dir_all(dir)?;
-        }
+        self.create_folder()?;
         let initial_state = saved;
         let saved_inode = initial_state.and_then(|saved| saved.get("inode")?.as_u64());
         let saved = initial_state
@@ -476,6 +478,7 @@ impl FileSink {
     /// Opens a new file after the current one was moved or deleted externally.
     fn reopen(&self, current: &mut OpenOutput) -> io::Result<()> {
         current.file.sync_data()?;
+        self.create_folder()?;
         let (file, regular) = open(&self.path, self.mode)?;
         tracing::warn!(path = %self.path.display(), "the file was moved or deleted; starting a new one");
         current.length = if regular { file.metadata()?.len() } else { 0 };

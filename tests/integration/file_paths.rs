@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use serde_json::json;
 
 use crate::harness::forwarder::Forwarder;
-use crate::harness::{append, export, mcpp, test_dir, write_file};
+use crate::harness::{append, export, mcpp, test_dir, wait_until, write_file};
 
 fn line(day: u32, app: &str, number: u32) -> String {
     format!(
@@ -125,4 +125,17 @@ fn a_restart_with_limits_keeps_the_files_in_use() {
     let files = files(&forwarder);
     assert_eq!(export::numbers("n", &files["web"]), [0, 1]);
     assert_eq!(Vec::from_iter(files.into_keys()), apps);
+}
+
+#[test]
+fn a_removed_folder_is_created_again() {
+    let forwarder = Forwarder::new(json!({ "file": { "path": "out/{app}/log" } }), &line(2, "web", 0));
+    let has =
+        |number| files(&forwarder).get("web/log").is_some_and(|text| export::numbers("n", text) == [number]);
+    let _running = forwarder.follow().start();
+    wait_until("the first event", || has(0));
+
+    std::fs::remove_dir_all(forwarder.dir.path().join("out/web")).unwrap();
+    append(forwarder.dir.path().join("app.log"), line(2, "web", 1));
+    wait_until("the second event", || has(1));
 }
