@@ -527,6 +527,13 @@ fn a_grok_message_keeps_the_lines_outside_the_match() {
 }
 
 #[test]
+fn a_short_secret_is_masked_in_a_grok_message_of_several_lines() {
+    let events =
+        shape("ERROR pin 1234\n  at x", "- parse: { grok: '(?<message>pin %{INT:password})' }\n- redact: {}");
+    assert_eq!(column(&events, "message"), json!(["pin ****\n  at x"]));
+}
+
+#[test]
 fn check_warns_of_stages_that_would_drop_or_repeat_events() {
     for (stages, remedy) in [
         ("unnest: a, extract: tools", "before `unnest`"),

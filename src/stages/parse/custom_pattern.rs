@@ -14,7 +14,6 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::sync::OnceLock;
 
-use memchr::{memchr, memrchr};
 use regex::bytes::Regex;
 
 use super::formats;
@@ -387,7 +386,12 @@ impl PatternRule {
             let text = batch.text.stored(part);
             match target {
                 GroupTarget::Message if self.is_grok => {
-                    row.message = with_unmatched_lines(batch, span, groups.get(0).unwrap_or(range), part);
+                    let Range { start, end } = with_unmatched_lines(
+                        batch.text.stored(span),
+                        groups.get(0).unwrap_or_default(),
+                        range,
+                    );
+                    row.message = span.slice(start, end);
                 }
                 GroupTarget::Message => row.message = part,
                 GroupTarget::Logger => extra.logger = part,
@@ -441,17 +445,13 @@ impl PatternRule {
     }
 }
 
-/// The message between the lines of its record that the match has not reached, such as a stack trace.
-fn with_unmatched_lines(batch: &mut Batch, record: Span, matched: Range<usize>, message: Span) -> Span {
-    let text = batch.text.stored(record);
-    let last = matched.end.saturating_sub(1);
-    let before = memrchr(b'\n', &text[..text.len().min(matched.start + 1)]).map_or(0, |at| at + 1);
-    let after = memchr(b'\n', &text[last..]).map_or(text.len(), |at| last + at);
-    if before == 0 && after + 1 >= text.len() {
-        return message;
-    }
-    let whole = [&text[..before], batch.text.stored(message), &text[after..]].concat();
-    batch.text.push(&whole)
+/// Extends the message over the lines of its record that the match has not reached, such as a stack trace.
+fn with_unmatched_lines(record: &[u8], matched: Range<usize>, message: Range<usize>) -> Range<usize> {
+    let before = &record[..record.len().min(matched.start + 1)];
+    let after = &record[matched.end.saturating_sub(1)..];
+    let start = if before.trim_ascii_start().contains(&b'\n') { 0 } else { message.start };
+    let end = if after.trim_ascii_end().contains(&b'\n') { record.len() } else { message.end };
+    start..end
 }
 
 fn parse_level(text: &[u8]) -> Option<Level> {

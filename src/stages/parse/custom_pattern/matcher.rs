@@ -278,7 +278,10 @@ impl Search<'_> {
         limit: usize,
     ) -> Result<Option<(usize, usize)>, Exhausted> {
         let mut at = first;
-        if class.has_all && first < limit && let Some(next) = self.program.first_bytes[pc + 1].as_single() {
+        if class.has_all
+            && first < limit
+            && let Some(next) = self.program.first_bytes[pc + 1].as_single()
+        {
             at = find_any(&self.text[first..limit], [next]).map_or(limit, |length| first + length);
         }
         while !self.may_continue(pc + 1, at) {

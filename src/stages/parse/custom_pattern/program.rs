@@ -88,7 +88,7 @@ pub(super) struct ByteSet([u64; 4]);
 
 impl ByteSet {
     const ALL: ByteSet = ByteSet([u64::MAX; 4]);
-    
+
     fn of(bytes: impl IntoIterator<Item = u8>) -> ByteSet {
         let mut set = ByteSet::default();
         for byte in bytes {
@@ -120,8 +120,8 @@ impl ByteSet {
 pub(super) struct CharClass {
     /// The members of one byte.
     narrow: [bool; 256],
-/// Whether it matches anything.
-pub has_all: bool,
+    /// Whether it matches anything.
+    pub has_all: bool,
     /// The ranges that reach beyond ASCII.
     wide: Vec<ClassUnicodeRange>,
 }
@@ -151,7 +151,10 @@ impl CharClass {
     }
 
     fn first_bytes(&self) -> ByteSet {
-        ByteSet::of((0..=u8::MAX).filter(|byte| self.narrow[usize::from(*byte)] || !byte.is_ascii() && self.has_wide_chars()))
+        ByteSet::of(
+            (0..=u8::MAX)
+                .filter(|byte| self.narrow[usize::from(*byte)] || !byte.is_ascii() && self.has_wide_chars()),
+        )
     }
 
     pub fn has_wide_chars(&self) -> bool {
@@ -346,7 +349,7 @@ impl Program {
                     Instruction::Literal(bytes) => ByteSet::of([bytes[0]]),
                     Instruction::Run { class, min, .. } => {
                         let own = class.first_bytes();
-if *min == 0 { own.union(sets[pc + 1]) } else { own }
+                        if *min == 0 { own.union(sets[pc + 1]) } else { own }
                     }
                     Instruction::Look(Look::End) => ByteSet::default(),
                     Instruction::Look(_)
