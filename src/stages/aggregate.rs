@@ -168,15 +168,13 @@ impl Aggregate {
         }));
     }
 
-    /// Counts a delta's deferred events: in `total` if none of their windows has closed, otherwise in the delta.
-    fn count_deferred(&self, delta: &mut PartialAggregate, mut total: Option<&mut OpenWindows>) {
-        for (key, order @ (time, _), inputs) in std::mem::take(&mut delta.deferred).iter() {
-            let windows = match &mut total {
-                Some(total) if time >= total.closed => &mut total.windows,
-                _ => &mut delta.windows,
-            };
-            delta.rejected += u64::from(!windows.pane_mut(&self.rules, time, key).add(order, inputs));
+    /// Counts deferred events in `windows`, and returns the number of rejected ones.
+    fn count_deferred(&self, events: &mut DeferredEvents, windows: &mut Windows) -> u64 {
+        let mut rejected = 0;
+        for (key, order @ (time, _), inputs) in std::mem::take(events).iter() {
+            rejected += u64::from(!windows.pane_mut(&self.rules, time, key).add(order, inputs));
         }
+        rejected
     }
 
     fn event(&self, key: &str, window: &Window, late: Option<u64>) -> EmittedEvent {
@@ -276,7 +274,7 @@ impl Reducer for Aggregate {
 
         into.deferred.append(&mut from.deferred);
         if into.deferred.len() > MAX_DEFERRED_EVENTS {
-            self.count_deferred(into, None);
+            into.rejected += self.count_deferred(&mut into.deferred, &mut into.windows);
         }
     }
 }
@@ -374,13 +372,20 @@ impl Aggregator for Aggregate {
     }
 
     fn add(&self, total: &mut OpenWindows, mut delta: PartialAggregate) {
-        self.count_deferred(&mut delta, Some(total));
+        // Lateness is decided by the pane, and a later event may extend a session.
+        let deferred_times = delta.deferred.iter().map(|(_, (time, _), _)| time);
+        if delta.windows.ends().chain(deferred_times).any(|time| time < total.closed) {
+            delta.rejected += self.count_deferred(&mut delta.deferred, &mut delta.windows);
+        }
+
         total.problems.rejected += delta.rejected;
         if self.late.keeps() {
             total.late.merge(&self.rules, delta.windows.partly_late(&self.rules, total.closed), None);
         }
         let mut late = total.windows.merge(&self.rules, delta.windows, Some(total.closed));
         late.merge(&self.rules, delta.late, None);
+        // Last, so that the group limit spares the first groups of each batch, which tend to be the busiest.
+        total.problems.rejected += self.count_deferred(&mut delta.deferred, &mut total.windows);
         total.problems.overflowed += std::mem::take(&mut total.windows.overflowed);
         total.problems.late += late.events();
         if self.late.keeps() {

@@ -10,9 +10,9 @@ use crate::metrics::Percentiles;
 const RANGES: [(f64, f64); 6] =
     [(1e-4, 1e22), (1e2, 1e16), (1e8, 1e10), (1e14, 1e4), (1e18, 1.0), (f64::INFINITY, 1e-6)];
 
-/// One histogram per range. Negative numbers have negative keys, so key order matches value order.
+/// One histogram per range, sorted by key. Negative numbers have negative keys, so key order matches value order.
 #[derive(Clone, Debug, Default)]
-pub struct Quantiles(BTreeMap<i8, Percentiles>);
+pub struct Quantiles(Vec<(i8, Percentiles)>);
 
 impl Quantiles {
     /// Adds a finite number.
@@ -20,13 +20,13 @@ impl Quantiles {
         let size = number.abs();
         let range = RANGES.iter().position(|(below, _)| size < *below).unwrap_or(RANGES.len() - 1);
         let key = if number < 0.0 { -1 - range as i8 } else { 1 + range as i8 };
-        self.0.entry(key).or_default().add((size * RANGES[range].1).round() as u64);
+        self.part_mut(key).add((size * RANGES[range].1).round() as u64);
     }
 
     /// Merges another set into this one.
     pub fn merge(&mut self, from: Quantiles) {
         for (key, mut theirs) in from.0 {
-            self.0.entry(key).or_default().merge(&mut theirs);
+            self.part_mut(key).merge(&mut theirs);
         }
     }
 
@@ -44,13 +44,20 @@ impl Quantiles {
 
     /// Bytes on the heap.
     pub fn heap_size(&self) -> usize {
-        // The map's single node has room for eleven parts.
-        let node = if self.0.is_empty() { 0 } else { 12 * size_of::<Percentiles>() };
-        node + self.0.values().map(Percentiles::heap_size).sum::<usize>()
+        self.0.iter().map(|entry| size_of_val(entry) + entry.1.heap_size()).sum()
+    }
+
+    fn part_mut(&mut self, key: i8) -> &mut Percentiles {
+        let at = self.0.binary_search_by_key(&key, |(own, _)| *own).unwrap_or_else(|at| {
+            self.0.reserve_exact(1);
+            self.0.insert(at, (key, Percentiles::default()));
+            at
+        });
+        &mut self.0[at].1
     }
 
     fn count(&self) -> u64 {
-        self.0.values().map(Percentiles::count).sum()
+        self.0.iter().map(|(_, part)| part.count()).sum()
     }
 
     /// Returns the value at `rank`, with 1 as the smallest.
@@ -81,7 +88,8 @@ impl Quantiles {
             let is_range = (1..=RANGES.len()).contains(&usize::from(key.unsigned_abs()));
             Some((key, Percentiles::from_json(&saved[1]).filter(|_| is_range)?))
         };
-        saved.as_array()?.iter().map(part).collect::<Option<_>>().map(Quantiles)
+        let parts: BTreeMap<_, _> = saved.as_array()?.iter().map(part).collect::<Option<_>>()?;
+        Some(Quantiles(Vec::from_iter(parts)))
     }
 }
 

@@ -34,7 +34,8 @@ const MAX_OVERLAP: i64 = 1_440;
 /// file, or at its read time if no event has a timestamp. A window closes once everything before its end has been read.
 ///
 /// An event is late if its container or file has already produced an event later than the end of its window plus
-/// `lateness`, regardless of read speed. `late.to` does not forward an event that an overlapping window still counts. A
+/// `lateness`, regardless of read speed. Sliding and session windows count it while they are open, so their numbers then
+/// depend on the speed. `late.to` does not forward an event that an overlapping window still counts. A
 /// run with `--once` closes all windows or, with a data directory, those that have ended by the wall clock; events that
 /// a later run finds for them are late. Changing `window`, `every`, `session`, `by` or the functions discards the open
 /// windows.

@@ -425,3 +425,14 @@ fn deferred_events_give_the_same_windows() {
         assert!(counted == deferred && counted.0.len() > 5000 && counted.2 == 300, "{window}");
     }
 }
+
+#[test]
+fn the_group_limit_spares_the_first_group() {
+    let aggregator =
+        aggregator(json!({ "window": "1h", "by": "user", "max_groups": 100, "fields": { "n": "count" } }));
+    let lines = Vec::from_iter((0..600).map(|at| json!({ "user": at % 2 * at }).to_string()));
+    let mut total = aggregator.restore(None);
+    add(&*aggregator, &mut total, &[records(0, &Vec::from_iter(lines.iter().map(String::as_str)))]);
+
+    assert!(due(&*aggregator, &mut total, None).iter().any(|window| window.contains("user=0 n=300 ")));
+}

@@ -151,6 +151,11 @@ impl Windows {
         self.groups.values().flatten().map(|piece| piece.events).sum()
     }
 
+    /// The end of each pane.
+    pub fn ends(&self) -> impl Iterator<Item = Nanos> {
+        self.groups.values().flatten().map(|pane| pane.end)
+    }
+
     /// Whether `key` would be a new group beyond `limit`.
     pub fn would_exceed(&self, limit: usize, key: &str) -> bool {
         self.groups.len() >= limit && !self.groups.contains_key(key)
