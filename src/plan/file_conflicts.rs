@@ -3,9 +3,11 @@
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
+use glob::{MatchOptions, Pattern};
+
 use super::{Branch, Plan, PlannedSource};
 use crate::config::Diags;
-use crate::config::canonical_path::resolve_path;
+use crate::config::canonical_path::{ANY_VALUE, resolve_path};
 use crate::config::pipeline_file::Component;
 use crate::output::{AnySink, Sink};
 
@@ -32,9 +34,27 @@ pub(super) fn check(
         if let Some((_, other)) = written.iter().find(|(path, _)| files.contains(path)) {
             let help = Some("give each its own file".into());
             diags.error(range, format!("sink `{other}` writes to this file too"), "already in use", help);
+        } else if let Some((_, other)) = written
+            .iter()
+            .find(|(path, _)| files.iter().any(|own| may_become(own, path) || may_become(path, own)))
+        {
+            let help = Some("give each its own folder".into());
+            diags.warning(
+                range,
+                format!("a field's value may give this sink and `{other}` the same file"),
+                "overlaps",
+                help,
+            );
         }
         written.extend(files.into_iter().map(|path| (path, branch.name.as_str())));
     }
+}
+
+/// Whether a path with placeholders equals another for some values.
+fn may_become(template: &Path, path: &Path) -> bool {
+    let pattern = Pattern::escape(&template.to_string_lossy()).replace(ANY_VALUE, "?*");
+    let options = MatchOptions { require_literal_separator: true, ..MatchOptions::new() };
+    Pattern::new(&pattern).is_ok_and(|pattern| pattern.matches_path_with(path, options))
 }
 
 /// Keeps the sources from reading the files that the sinks' standard streams are redirected to.

@@ -132,10 +132,36 @@ fn a_removed_folder_is_created_again() {
     let forwarder = Forwarder::new(json!({ "file": { "path": "out/{app}/log" } }), &line(2, "web", 0));
     let has =
         |number| files(&forwarder).get("web/log").is_some_and(|text| export::numbers("n", text) == [number]);
-    let _running = forwarder.follow().start();
+    let running = forwarder.follow().start();
     wait_until("the first event", || has(0));
 
-    std::fs::remove_dir_all(forwarder.dir.path().join("out/web")).unwrap();
+    std::fs::remove_dir_all(forwarder.dir.path().join("out")).unwrap();
     append(forwarder.dir.path().join("app.log"), line(2, "web", 1));
     wait_until("the second event", || has(1));
+    drop(running);
+
+    append(forwarder.dir.path().join("app.log"), line(2, "web", 2));
+    forwarder.once().output().assert_code(0);
+    assert_eq!(Vec::from_iter(files(&forwarder).into_keys()), ["web/log"]);
+}
+
+#[test]
+fn only_retention_removes_a_folder() {
+    let forwarder = Forwarder::new(json!({ "file": { "path": "out/{app}/log" } }), &line(2, "web", 0));
+    let folder = forwarder.dir.path().join("out/web");
+    forwarder.once().output().assert_code(0);
+    std::fs::remove_file(folder.join("log")).unwrap();
+
+    forwarder.once().output().assert_code(0);
+    assert!(folder.exists());
+}
+
+#[test]
+fn check_warns_if_a_value_can_name_another_sinks_file() {
+    let dir = test_dir();
+    let sinks = json!({ "a": { "file": { "path": "out/{message}.log" } }, "b": { "file": { "path": "out/errors.log" } } });
+    let pipeline = json!({ "sources": { "in": { "stdin": {} } }, "sinks": sinks });
+    mcpp(["check", &write_file(dir.path(), "p.yaml", pipeline.to_string())])
+        .output()
+        .assert_stderr_contains("its own folder");
 }

@@ -38,6 +38,7 @@ impl CreatedFiles {
 
     /// Records a file. Each entry starts with a line end, which also ends a torn one.
     pub(super) fn add(&mut self, name: &str) -> io::Result<()> {
+        self.restore()?;
         let mut file = File::options().create(true).append(true).open(&self.path)?;
         file.write_all(to_entry(name).as_bytes())?;
         file.sync_data()?;
@@ -51,7 +52,16 @@ impl CreatedFiles {
             return Ok(());
         }
         self.names.retain(|name| !names.contains(name));
+        self.rewrite()
+    }
 
+    /// Writes the record again if it was removed, as with its folder.
+    pub(super) fn restore(&self) -> io::Result<()> {
+        if self.names.is_empty() || self.path.exists() { Ok(()) } else { self.rewrite() }
+    }
+
+    fn rewrite(&self) -> io::Result<()> {
+        self.path.parent().map_or(Ok(()), fs::create_dir_all)?;
         let part = self.path.with_extension("mcpp-part");
         let mut file = File::create(&part)?;
         file.write_all(String::from_iter(self.names.iter().map(|name| to_entry(name))).as_bytes())?;

@@ -5,7 +5,7 @@
 //! * The checkpoint has the lengths of the files that were used last, and its time. After a kill, any other file that has
 //!   changed since then is searched whole for the ids to skip.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, Metadata};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
@@ -174,6 +174,13 @@ impl FileSet {
         if settings.rotate.gzip && !settings.rotate.is_enabled() {
             refuse(&["rotate", "gzip"], "`gzip` applies only to rotated files", "add `interval: 1d`");
         }
+        if settings.path.ends_with(".gz") {
+            refuse(
+                &["path"],
+                "this file would not be compressed",
+                "remove `.gz`, and add `rotate: { interval: 1d, gzip: true }`",
+            );
+        }
         super::check_retention(&settings.rotate, name.has_dates(), given, diags);
 
         let folder = given.dir.join(&settings.path[..folder_len]);
@@ -182,6 +189,10 @@ impl FileSet {
 
     fn lock(&self) -> MutexGuard<'_, SetState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn error_at(&self, name: &str, cause: io::Error) -> SendError {
+        SendError::Unreachable { destination: self.folder.join(name).display().to_string(), cause }
     }
 
     /// Records a new file as the sink's own. While something else has its name, it gets a prefix.
@@ -234,7 +245,7 @@ impl FileSet {
 
     /// Returns the number of frames written. If that is not all, the next attempt reports the error.
     fn write(&self, state: &mut SetState, wanted: &str, chunk: &Chunk) -> Result<usize, SendError> {
-        let name = self.claim(&mut state.created, wanted).map_err(|cause| self.model.error(cause))?;
+        let name = self.claim(&mut state.created, wanted).map_err(|cause| self.error_at(wanted, cause))?;
         let file = self.use_file(state, &name, None)?;
         file.used_at = Instant::now();
         file.sink().map_or(Ok(0), |sink| sink.store(chunk))
@@ -247,6 +258,7 @@ impl FileSet {
         }
 
         let mut state = self.lock();
+        state.created.restore().map_err(|cause| self.model.error(cause))?;
         let mut results = vec![FrameResult::Busy; chunk.frames.len()];
         let mut failure = None;
         for (name, frames) in by_name {
@@ -321,6 +333,7 @@ impl FileSet {
     /// Applies the limits to all files together, except the open ones, and forgets the names that have no file.
     fn expire(&self, state: &mut SetState) -> io::Result<()> {
         let limits = &self.model.settings.rotate;
+        let has_limit = limits.max_age.is_some() || limits.max_total_size.is_some();
         let mut files = Vec::new();
         for name in state.created.names() {
             files.extend(self.stored_files(name)?);
@@ -330,6 +343,7 @@ impl FileSet {
 
         let mut ended = state.created.names().clone();
         ended.retain(|name| state.open_sink(name).is_none());
+        let mut emptied = BTreeSet::new();
         let mut total = 0;
         for StoredFile { name, number, metadata } in files.into_iter().rev() {
             // A file may be closed only because of a restart, or of the limit on open files.
@@ -337,7 +351,7 @@ impl FileSet {
             let is_in_use = number.is_none() && idle_time < Some(IDLE_TIME);
             let is_newest = total == 0;
             total += metadata.len();
-            let limit = if metadata.len() == 0 || is_older(&metadata, limits.max_age) {
+            let limit = if metadata.len() == 0 && has_limit || is_older(&metadata, limits.max_age) {
                 "max_age"
             } else if !is_newest && !is_in_use && limits.max_total_size.is_some_and(|limit| total > limit.0) {
                 "max_total_size"
@@ -360,11 +374,14 @@ impl FileSet {
                 tracing::warn!(path = %path.display(), %cause, "cannot remove a file beyond `{limit}`");
                 ended.remove(&name);
             }
+            emptied.insert(name);
         }
 
         for name in &ended {
             state.recent.remove(name);
             drop(fs::remove_file(hidden_sibling(&self.folder.join(name), "rotated")));
+        }
+        for name in ended.intersection(&emptied) {
             for dir in Path::new(name).ancestors().skip(1).filter(|dir| !dir.as_os_str().is_empty()) {
                 // This fails unless it is empty.
                 drop(fs::remove_dir(self.folder.join(dir)));
@@ -437,7 +454,7 @@ impl Sink for FileSet {
         for name in state.created.names().clone() {
             let point = self
                 .resume_point(&name, saved.unwrap_or(&Value::Null))
-                .map_err(|cause| self.model.error(cause))?;
+                .map_err(|cause| self.error_at(&name, cause))?;
             if point.is_some() {
                 self.use_file(&mut state, &name, point)?.close()?;
             }
