@@ -384,7 +384,7 @@ impl PatternRule {
             };
             let part = span.slice(range.start, range.end);
             let text = batch.text.stored(part);
-            match target {
+            let misfit = match target {
                 GroupTarget::Message if self.is_grok => {
                     let Range { start, end } = with_unmatched_lines(
                         batch.text.stored(span),
@@ -392,29 +392,37 @@ impl PatternRule {
                         range,
                     );
                     row.message = span.slice(start, end);
+                    continue;
                 }
-                GroupTarget::Message => row.message = part,
-                GroupTarget::Logger => extra.logger = part,
-                GroupTarget::Level => match parse_level(text) {
-                    Some(level) => {
-                        row.level = Some(level);
-                        extra.level_text = part;
-                    }
-                    None => self.count_type_miss(batch, "level"),
-                },
-                GroupTarget::Timestamp => match formats::parse_time(text) {
-                    Some(time) => {
-                        set_time(batch, row, Some(time), zone_state, zone);
-                    }
-                    None => self.count_type_miss(batch, "timestamp"),
-                },
-                GroupTarget::Custom(name, ty) => match to_cell(text, part, *ty) {
-                    Some(value) => {
-                        let key = batch.text.push(name.as_bytes());
-                        batch.pairs.push(RecordField { key, value });
-                    }
-                    None => self.count_type_miss(batch, name),
-                },
+                GroupTarget::Message => {
+                    row.message = part;
+                    continue;
+                }
+                GroupTarget::Logger => {
+                    extra.logger = part;
+                    continue;
+                }
+                GroupTarget::Level if let Some(level) = parse_level(text) => {
+                    row.level = Some(level);
+                    extra.level_text = part;
+                    continue;
+                }
+                GroupTarget::Timestamp if let Some(time) = formats::parse_time(text) => {
+                    set_time(batch, row, Some(time), zone_state, zone);
+                    continue;
+                }
+                GroupTarget::Custom(name, reader) if let Some(value) = self.read(text, part, *reader) => {
+                    push_field(batch, name, value);
+                    continue;
+                }
+                GroupTarget::Level => "level",
+                GroupTarget::Timestamp => "timestamp",
+                GroupTarget::Custom(name, _) => name,
+            };
+
+            self.count_type_miss(batch, misfit, target);
+            if self.keeps_misfit(target) {
+                push_field(batch, misfit, Cell::Text(part));
             }
         }
         row.fields_start = start as u32;
@@ -436,13 +444,46 @@ impl PatternRule {
         })
     }
 
-    /// Counts a value that does not fit its group, and logs the first. The value itself may be secret.
-    fn count_type_miss(&self, batch: &mut Batch, name: &str) {
-        batch.counts.type_misses += 1;
-        if self.warned.set(()).is_ok() {
-            tracing::warn!(log = %batch.partition.name, "`parse` leaves out values of `{name}` that do not fit its type; check the pattern (a duration needs a unit)");
-        }
+    /// Converts a group's text. As in Logstash, grok's `int` drops a fraction.
+    fn read(&self, text: &[u8], part: Span, reader: GroupReader) -> Option<Cell> {
+        to_cell(text, part, reader).or_else(|| {
+            let (whole, fraction) = str::from_utf8(text).ok()?.split_once('.')?;
+            let is_cut = self.is_grok
+                && reader.ty == FieldType::Int
+                && fraction.bytes().all(|byte| byte.is_ascii_digit());
+            whole.parse().ok().filter(|_| is_cut).map(Cell::Int)
+        })
     }
+
+    /// Whether a value that does not fit stays as text. Grok's patterns use these names without meaning a type.
+    fn keeps_misfit(&self, target: &GroupTarget) -> bool {
+        self.is_grok && matches!(target, GroupTarget::Level | GroupTarget::Timestamp)
+    }
+
+    /// Counts a value that does not fit its group, and logs the first. The value itself may be secret.
+    fn count_type_miss(&self, batch: &mut Batch, name: &str, target: &GroupTarget) {
+        batch.counts.type_misses += 1;
+        if self.warned.set(()).is_err() {
+            return;
+        }
+
+        let remedy = match target {
+            GroupTarget::Custom(_, GroupReader { ty: FieldType::Duration, .. }) => {
+                "check the pattern (a duration needs a unit)"
+            }
+            GroupTarget::Timestamp | GroupTarget::Custom(_, GroupReader { ty: FieldType::Time, .. }) => {
+                "capture it as text under another name, and use `set` with time(NAME, FORMAT)"
+            }
+            _ => "check the pattern and the type",
+        };
+        let action = if self.keeps_misfit(target) { "keeps as record fields the" } else { "leaves out" };
+        tracing::warn!(log = %batch.partition.name, "`parse` {action} values of `{name}` that do not fit its type; {remedy}");
+    }
+}
+
+fn push_field(batch: &mut Batch, name: &str, value: Cell) {
+    let key = batch.text.push(name.as_bytes());
+    batch.pairs.push(RecordField { key, value });
 }
 
 /// Extends the message over the lines of its record that the match has not reached, such as a stack trace.

@@ -14,6 +14,17 @@ use crate::config::suggest;
 const MAX_BYTES: usize = 256 << 10;
 const MAX_DEPTH: usize = 32;
 
+/// In Ruby, these reach beyond ASCII.
+const POSIX_CLASSES: [(&str, &str); 7] = [
+    ("[:alpha:]", r"[\p{Alphabetic}]"),
+    ("[:alnum:]", r"[\p{Alphabetic}\d]"),
+    ("[:upper:]", r"[\p{Uppercase}]"),
+    ("[:lower:]", r"[\p{Lowercase}]"),
+    ("[:word:]", r"[\w]"),
+    ("[:graph:]", r"[^\s\p{Cc}]"),
+    ("[:print:]", r"[^\p{Cc}]"),
+];
+
 /// The standard `IPV6` ends inside an embedded IPv4 address, and takes the rest of the record for a zone. The first
 /// look-ahead spares an IPv4 address its many alternatives.
 static IPV6: LazyLock<String> = LazyLock::new(|| {
@@ -77,6 +88,12 @@ impl<'a> Expansion<'a> {
         let (translated, length) = match first {
             "%" if text.starts_with("%{") => return self.add_reference(text),
             "\\" => return self.add_escape(text),
+            "[" if in_class
+                && let Some((name, class)) =
+                    POSIX_CLASSES.iter().find(|(name, _)| text.starts_with(name)) =>
+            {
+                (*class, name.len())
+            }
             "[" => {
                 self.class_depth += 1;
                 let opening =
@@ -224,7 +241,8 @@ impl<'a> Expansion<'a> {
             error(written, format!("unknown type '{ty}'"), &format!("write one of {TYPES}"))
         })?;
         self.group_count += 1;
-        self.targets.push((self.group_count, target(&name, reader)));
+        self.targets
+            .push((self.group_count, target(if name == "@timestamp" { "timestamp" } else { &name }, reader)));
         self.regex.push('(');
         Ok(())
     }
@@ -264,6 +282,7 @@ mod tests {
             (".*%{IP:a}", "from 192.0.2.254:80", Some("192.0.2.254")),
             ("%{IP:a} ", "at 2001:db8::1 now", Some("2001:db8::1")),
             ("%{IPV4:a}", "1.2.3.456", None),
+            ("(?<a>[[:alpha:]-]+)", "1 grün-blau", Some("grün-blau")),
             ("%{IP:a}:%{NUMBER}", "::ffff:192.0.2.1:35606", Some("::ffff:192.0.2.1")),
             ("%{IP:a}", "from 64:ff9b::192.0.2.15.", Some("64:ff9b::192.0.2.15")),
             ("%{IP:a}", "from fe80::1%eth0 port 22", Some("fe80::1%eth0")),
