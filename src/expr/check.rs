@@ -7,6 +7,7 @@ use std::ops::Range;
 use super::{CompareOp, Comparison, Expr, ExprError, ExprNode, FieldRef, Literal, LiteralValue, ValueExpr};
 use crate::config::diagnostic::Severity;
 use crate::config::suggest;
+use crate::event::pod::pod_fields;
 use crate::event::{Field, FieldType, Level, Schema};
 use crate::expr::field_refs::unknown_field_warning;
 
@@ -135,6 +136,9 @@ fn type_of(name: &FieldRef, schema: &Schema, problems: &mut Vec<ExprError>) -> O
         Some(near) => Some(format!("did you mean `{near}`?")),
         None if schema.edited_by == Some("keep") => {
             Some("add it to `keep`, or put this before `keep`".to_owned())
+        }
+        None if !is_window && pod_fields().iter().any(|(field, _)| *field == name.field) => {
+            Some("read a pod's log with the source `container_files`; record fields are available after `parse: auto`".to_owned())
         }
         None if !is_window && schema.get(Field::LOGGER).is_none() => {
             Some("record fields are available after `parse: auto`".to_owned())

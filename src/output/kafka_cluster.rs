@@ -165,6 +165,13 @@ impl ClusterSettings {
             diags.warning(given.range(), "Amazon MSK accepts tokens only over TLS", "here", help);
         }
 
+        if user.is_none()
+            && let Some(key) = self.librdkafka.keys().find(|key| key.contains("sasl.oauthbearer."))
+        {
+            let help = Some("remove it; `sasl.oauth2.params` adds to the token request".to_owned());
+            diags.warning(given.range(), format!("`{key}` has no effect on these tokens"), "here", help);
+        }
+
         let uses_tokens = *mechanism == Mechanism::OAuthBearer;
         let is_other =
             |(key, value): (&String, &Value)| key.starts_with("sasl.mechanism") && value != "OAUTHBEARER";
