@@ -87,6 +87,12 @@ impl EventKey {
         EventKey { index: self.index & !EventKey::ELEMENT, ..self }
     }
 
+    /// A number that rises with the record, and with the element of its list.
+    pub fn to_ordinal(self) -> u64 {
+        let element = (self.index & EventKey::ELEMENT) >> EventKey::ELEMENT.trailing_zeros();
+        self.seq.saturating_mul(1 << EventKey::ELEMENT.count_ones()) | u64::from(element)
+    }
+
     /// The late variant of this key.
     pub fn to_late(self) -> EventKey {
         EventKey { index: self.index | EventKey::LATE, ..self }

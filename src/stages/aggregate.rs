@@ -249,13 +249,13 @@ impl Reducer for Aggregate {
             let is_retained = bound.as_ref().is_some_and(|line| is_late || line.may_miss(closes_at));
             self.read_inputs(batch, at, &mut inputs);
             if !is_late && !is_retained && delta.windows.would_exceed(MAX_BATCH_GROUPS, &key) {
-                delta.deferred.push(&key, (time, row.key.seq), &mut inputs);
+                delta.deferred.push(&key, (time, row.key.to_ordinal()), &mut inputs);
                 continue;
             }
 
             let windows = if is_late { &mut delta.late } else { &mut delta.windows };
             let pane = windows.pane_mut(&self.rules, time, &key);
-            delta.rejected += u64::from(!pane.add((time, row.key.seq), &inputs));
+            delta.rejected += u64::from(!pane.add((time, row.key.to_ordinal()), &inputs));
             if is_retained {
                 let retained = LateEvent::from_row(batch, at);
                 delta.retained_bytes += retained.event.size();

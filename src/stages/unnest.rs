@@ -143,7 +143,11 @@ impl Unnest {
     fn without_list(&self, out: &mut Batch, batch: &Batch, row: &Row) -> Row {
         let mut shared = Row { fields_start: out.pairs.len() as u32, ..*row };
         out.pairs.extend_from_slice(batch.record_fields(row));
-        if row.flags.has(RowFlags::JSON) && row.fields_len > 0 && message_is_whole_record(batch, row) {
+        let is_source = |pair: &RecordField| row.message == row.raw || row.message.contains(pair.key);
+        if row.flags.has(RowFlags::JSON)
+            && batch.record_fields(row).first().is_some_and(is_source)
+            && message_is_whole_record(batch, row)
+        {
             shared.message = Span::EMPTY;
         }
 

@@ -534,6 +534,40 @@ fn a_short_secret_is_masked_in_a_grok_message_of_several_lines() {
 }
 
 #[test]
+fn grok_reads_numbers_and_times_as_logstash_does() {
+    let events = shape(
+        "2020-01-02T03:04:05Z 27.20\nnoon 3",
+        "- parse: { grok: '%{NOTSPACE:@timestamp} %{NUMBER:n:int}' }",
+    );
+    assert_eq!(column(&events, "n"), json!([27, 3]));
+    assert_eq!(events[0]["timestamp"], "2020-01-02T03:04:05.000000000Z");
+    assert_eq!(events[1]["record.timestamp"], "noon");
+}
+
+#[test]
+fn unnest_keeps_any_message_and_the_order_of_the_elements() {
+    let line = r#"{"time":"2020-01-02T03:04:05Z","msg":"{order} failed","l":[5,9,1,7]}"#;
+    assert_eq!(column(&shape(line, "- unnest: l"), "message"), json!(vec!["{order} failed"; 4]));
+
+    let dir = test_dir();
+    write_file(dir.path(), "in.log", format!("{line}\n"));
+    let sink = "{ console: { format: json }, stages: [ aggregate: { window: 1m, fields: { a: first(l), z: last(l) } } ] }";
+    let pipeline = format!("{SOURCE}\nstages: [ parse: auto, unnest: l ]\nsinks: {{ out: {sink} }}");
+    let windows = run(dir.path(), &pipeline).args(["--once"]).output().assert_code(0).json();
+    assert_eq!([&windows[0]["a"], &windows[0]["z"]], [5, 7]);
+}
+
+#[test]
+fn a_dropped_element_that_stays_in_the_message_is_reported() {
+    let dir = test_dir();
+    write_file(dir.path(), "in.log", "{\"l\":[{\"card\":4111}]}\n");
+    let pipeline = format!(
+        "{SOURCE}\nstages: [ parse: auto, unnest: l as i, drop: i ]\nsinks: {{ out: {{ console: {{}} }} }}"
+    );
+    run(dir.path(), &pipeline).args(["--once"]).output().assert_stderr_contains("leaves `i` in `message`");
+}
+
+#[test]
 fn check_warns_of_stages_that_would_drop_or_repeat_events() {
     for (stages, remedy) in [
         ("unnest: a, extract: tools", "before `unnest`"),

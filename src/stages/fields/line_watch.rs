@@ -6,6 +6,7 @@ use std::sync::OnceLock;
 
 use super::record_fields;
 use crate::event::Batch;
+use crate::text::template::to_utf8;
 
 /// Logs a warning once.
 pub struct LineWatch {
@@ -27,8 +28,13 @@ impl LineWatch {
 
     /// Looks at a row before the stage edits its field `name`.
     pub fn observe(&self, batch: &Batch, row: usize, name: &str) {
+        let line = &batch.rows[row];
+        // After `unnest`, the element is the line.
+        let is_line = || {
+            *to_utf8(batch.own_value(line, name.as_bytes()), &mut Vec::new()) == *batch.text.stored(line.raw)
+        };
         if self.applies(batch, row)
-            && batch.has_raw_key(&batch.rows[row], name.rsplit('.').next().unwrap_or(name))
+            && (batch.has_raw_key(line, name.rsplit('.').next().unwrap_or(name)) || is_line())
             && record_fields::find(batch, row, name).is_some()
             && self.warned.set(()).is_ok()
         {
