@@ -87,7 +87,7 @@ pub fn mask(text: &str) -> String {
 /// Masks the credentials and URL tokens that are written out in a configuration file. All offsets stay the same.
 pub fn mask_source(text: &str) -> String {
     static LITERALS: LazyLock<Regex> = LazyLock::new(|| {
-        let key = "(?i:pas+word|bearer|client_secret|secret_access_key|session_token|authorization|(?:api|pagerduty|routing)[_-]key)";
+        let key = "(?i:pas+word|bearer|client[._-]secret|secret_access_key|session_token|authorization|(?:api|pagerduty|routing)[_-]key)";
         let value = r#""(?:\\.|[^"\\\r\n])*"|'[^\r\n']*'|[^\s,{}][^\r\n,}]*"#;
         let pattern = format!(r#"({key}["']? *: *)({value})|https?://[^\s"',$\{{}}]+"#);
         Regex::new(&pattern).expect("the pattern is valid")

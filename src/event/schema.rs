@@ -59,6 +59,8 @@ pub struct Schema {
     pub lost_by_joining: Option<&'static str>,
     /// Whether events may be the elements of a list, which lack the text of their record.
     pub unnested: bool,
+    /// Whether every event has passed a `redact`.
+    pub redacted: bool,
     /// Whether no event can come from a file.
     pub without_files: bool,
     /// Whether no event can have a container's image or labels.
@@ -91,6 +93,7 @@ impl Schema {
             edited_by: self.edited_by.or(other.edited_by),
             conditional: self.conditional,
             unnested: self.unnested || other.unnested,
+            redacted: self.redacted && other.redacted,
             without_files: self.without_files && other.without_files,
             without_containers: self.without_containers && other.without_containers,
             lost_by_joining: partly_parsed

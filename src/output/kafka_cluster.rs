@@ -157,6 +157,7 @@ impl ClusterSettings {
 
     /// Checks `sasl`, and returns the source of its tokens if it has one.
     pub fn token_source(&self, given: &Settings<'_>, diags: &mut Diags) -> Option<Arc<dyn TokenSource>> {
+        self.check_raw_sign_in(given, diags);
         let Sasl { mechanism, user, password, oauth2, aws } = self.sasl.as_ref()?;
         let given = given.at(&["sasl"]);
         let has_tls = !matches!(self.tls, None | Some(TlsChoice::Given(false)));
@@ -193,6 +194,33 @@ impl ClusterSettings {
             }
         };
         Some(Arc::new(tokens?))
+    }
+
+    /// Warns of raw options with which the client cannot sign in.
+    fn check_raw_sign_in(&self, given: &Settings<'_>, diags: &mut Diags) {
+        let has_tokens =
+            self.sasl.is_some() || self.librdkafka.contains_key("enable.sasl.oauthbearer.unsecure.jwt");
+        for (key, value) in self.overrides() {
+            let is_usable = match (key.as_str(), value.as_str()) {
+                ("security.protocol", protocol) => {
+                    self.sasl.is_none() || protocol.to_ascii_lowercase().starts_with("sasl")
+                }
+                ("sasl.mechanism" | "sasl.mechanisms", "OAUTHBEARER") => has_tokens,
+                ("sasl.mechanism" | "sasl.mechanisms", name) => {
+                    matches!(name, "PLAIN" | "GSSAPI") || name.starts_with("SCRAM-")
+                }
+                _ => true,
+            };
+            if !is_usable {
+                let help = Some("remove it, and write `sasl` with a password, `oauth2` or `aws`".to_owned());
+                diags.warning(
+                    given.range_at(&["librdkafka", &key]),
+                    "mcpp cannot sign in with this option",
+                    "here",
+                    help,
+                );
+            }
+        }
     }
 
     /// Whether the connection uses TLS, and neither the settings nor the raw options name a CA.

@@ -56,6 +56,7 @@ impl Map for Keep {
         field_refs::check_computed_members(self.names.as_slice(), input, settings, diags);
         let mut output = Schema::default();
         output.unnested = input.unnested;
+        output.redacted = input.redacted;
         (output.filtered, output.parsed) = (input.filtered, input.parsed);
         (output.conditional, output.lost_by_joining) = (input.conditional, input.lost_by_joining);
         (output.partly_parsed, output.edited_by) = (input.partly_parsed, input.parsed.then_some(KIND.name));

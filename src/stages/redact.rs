@@ -111,16 +111,19 @@ struct Redact {
 
 impl Map for Redact {
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
-        if input.unnested {
+        if input.unnested && !input.redacted {
             let message = "`redact` would miss secrets that only the whole record shows";
             diags.error(
                 settings.range(),
                 message,
                 "after `unnest`",
-                Some("put it before `unnest`".to_owned()),
+                Some("put a `redact` before `unnest`".to_owned()),
             );
         }
-        input.clone()
+
+        let mut schema = input.clone();
+        schema.redacted = true;
+        schema
     }
 
     fn redacts(&self) -> bool {

@@ -107,6 +107,7 @@ impl Map for Unnest {
 
         let mut copies = Copies::new(batch, self.name.name());
         let mut scratch = EvalScratch::default();
+        let mut element_rows = Vec::new();
         let mut room = MAX_BATCH_BYTES;
         for (at, row) in batch.rows.iter().enumerate() {
             let list = if row.alive() { self.list.eval(batch, at, &mut scratch) } else { None };
@@ -131,10 +132,22 @@ impl Map for Unnest {
                 let position = xxh3_64_with_seed(&id, number.into());
                 let copy = Row { key: row.key.to_element(number), position, ..shared };
                 let copy = with_own_text(&mut copies.out, copy, value);
+                element_rows.push(copies.out.rows.len() as u32);
                 copies.push_element(at, copy, value);
             }
         }
         *batch = copies.finish(batch, &COUNTED);
+
+        // A column would hide the element, or repeat the list.
+        for field in self.list.as_field().into_iter().chain([self.name]) {
+            let mut cells = match batch.column(field).cloned() {
+                Some(Column::Sparse(cells)) => cells,
+                Some(Column::All(constant)) => batch.spread(&constant),
+                None => continue,
+            };
+            cells.retain(|(row, _)| element_rows.binary_search(row).is_err());
+            batch.set_column(field, Column::Sparse(cells));
+        }
     }
 }
 

@@ -63,7 +63,12 @@ impl DatedName {
         while let Some(start) = given.find(at, &['%', '{', '}']) {
             plain.push_str(&text[at..start]);
             let (part, end) = match text.as_bytes()[start] {
-                b'}' => return Err((start..start + 1, "unmatched closing brace".to_owned())),
+                b'}' => {
+                    return Err((
+                        start..start + 1,
+                        "unmatched closing brace; write a field as {name}".to_owned(),
+                    ));
+                }
                 b'{' => parse_field(text, start)?,
                 _ => parse_date(text, start, is_valid_char)?,
             };

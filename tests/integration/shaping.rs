@@ -568,6 +568,34 @@ fn a_dropped_element_that_stays_in_the_message_is_reported() {
 }
 
 #[test]
+fn later_stages_see_and_mask_the_element() {
+    let stages = "
+- enrich: { fields: { item: none } }
+- redact: {}
+- unnest: l as item
+- redact: { patterns: [bb] }";
+    let events = shape("{\"msg\":\"m\",\"l\":[\"aa\",\"bb\"]}\nno list", stages);
+    assert_eq!(column(&events, "item"), json!(["aa", "**", "none"]));
+}
+
+#[test]
+#[cfg(feature = "kafka")]
+fn check_names_raw_options_that_prevent_a_sign_in() {
+    for options in [
+        "librdkafka: { sasl.mechanism: aws_msk_iam }",
+        "librdkafka: { sasl.mechanisms: OAUTHBEARER }",
+        "librdkafka: { security.protocol: ssl }, sasl: { user: a, password: b }",
+        "librdkafka: { sasl.oauthbearer.client.secret: hunter2 }",
+    ] {
+        let dir = test_dir();
+        let pipeline =
+            format!("{SOURCE}\nsinks: {{ out: {{ kafka: {{ brokers: ['b:1'], topic: t, {options} }} }} }}");
+        let output = mcpp(["check", &write_file(dir.path(), "p.yaml", pipeline)]).output();
+        assert!(output.stderr.contains("oauth2`") && !output.stderr.contains("hunter2"), "{}", output.stderr);
+    }
+}
+
+#[test]
 fn check_warns_of_stages_that_would_drop_or_repeat_events() {
     for (stages, remedy) in [
         ("unnest: a, extract: tools", "before `unnest`"),

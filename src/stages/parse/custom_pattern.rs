@@ -332,13 +332,13 @@ impl PatternRule {
         rule
     }
 
-    /// Adds the rule's fields to a schema. A field whose type differs between the patterns may have any.
+    /// Adds the rule's fields to a schema. A field whose type differs between grok's captures may have any.
     pub fn describe(&self, schema: &mut Schema) {
         let mut types = HashMap::new();
         for (_, target) in self.alternatives.iter().flat_map(|one| &one.groups) {
             let GroupTarget::Custom(name, read) = target else { continue };
             let ty = types.entry(name).or_insert(read.ty);
-            *ty = if *ty != read.ty && self.alternatives.len() > 1 { FieldType::Json } else { read.ty };
+            *ty = if *ty != read.ty && self.is_grok { FieldType::Json } else { read.ty };
             schema.set(Field::named(name), *ty, Presence::Maybe, "parse");
         }
     }
