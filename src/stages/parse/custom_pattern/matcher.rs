@@ -117,6 +117,13 @@ impl Matcher {
 
         let budget = steps_per_byte.saturating_mul(text.len().max(MIN_BUDGETED_BYTES));
         let mut search = Search { program, text, groups, budget };
+        if from == 0
+            && let Some(end) = search.run_straight()
+        {
+            search.groups.slots[..2].copy_from_slice(&[Some(0), Some(end)]);
+            return Ok(true);
+        }
+
         let last =
             if matches!(program.instructions[0], Instruction::Look(Look::Start)) { 0 } else { text.len() };
         for at in from..=last {
@@ -130,6 +137,12 @@ impl Matcher {
         }
         Ok(false)
     }
+}
+
+/// Literals are short, so a loop is faster than a call.
+#[inline(always)]
+fn has_literal(text: &[u8], at: usize, literal: &[u8]) -> bool {
+    text.get(at..at + literal.len()).is_some_and(|found| found.iter().zip(literal).all(|(a, b)| a == b))
 }
 
 fn last_line(error: &dyn ToString) -> String {
@@ -167,6 +180,33 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
+    /// Follows the first choice of each run from the start of the text, without noting the others. That suffices for most
+    /// lines of a `pattern`. It ends at a branch, so any later match overwrites the groups that it has saved.
+    fn run_straight(&mut self) -> Option<usize> {
+        let Search { program, text, .. } = *self;
+        let mut at = 0;
+        for (pc, instruction) in program.instructions.iter().enumerate() {
+            match instruction {
+                Instruction::Save(slot) => self.groups.slots[*slot] = Some(at),
+                Instruction::Literal(bytes) if has_literal(text, at, bytes) => at += bytes.len(),
+                Instruction::Look(look) if self.holds(*look, at) => {}
+                Instruction::Run { class, min, is_greedy, tried: Some(_), .. } => {
+                    at = (0..*min).try_fold(at, |at, _| class.step(text, at))?;
+                    at = match is_greedy {
+                        true => text.len(),
+                        false => at + find_any(&text[at..], [program.first_bytes[pc + 1].as_single()?])?,
+                    };
+                }
+                Instruction::Run { class, min, max, is_greedy: true, .. } => {
+                    (at, _) = Some(class.skip(text, at, *max)).filter(|(_, count)| count >= min)?;
+                }
+                Instruction::Match => break,
+                _ => return None,
+            }
+        }
+        Some(at)
+    }
+
     /// Runs from an instruction to its `Match`, which must be at `end` if that is given. Returns the match's end.
     fn run(&mut self, mut pc: usize, mut at: usize, end: Option<usize>) -> Result<Option<usize>, Exhausted> {
         let base = self.groups.stack.len();
@@ -177,9 +217,7 @@ impl Search<'_> {
                 Instruction::Match if end.is_none_or(|end| end == at) => return Ok(Some(at)),
                 Instruction::Match => None,
                 Instruction::Literal(bytes) => {
-                    let found =
-                        self.text.get(at..at + bytes.len()).filter(|found| found.iter().eq(bytes.iter()));
-                    found.map(|found| (pc + 1, at + found.len()))
+                    has_literal(self.text, at, bytes).then_some((pc + 1, at + bytes.len()))
                 }
                 Instruction::Run { class, min, max, is_greedy, tried } => {
                     self.enter_run(pc, at, class, *min..*max, *is_greedy, *tried)?
