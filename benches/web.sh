@@ -3,7 +3,7 @@
 #
 #   quick    the time until the rows of 200 containers appear, and until an exit does
 #   flood    10,000 lines a second for 600 seconds: the page's longest task and heap, and mcpp's memory
-#   history  the last hour of an archive of 1,000 MB on disk, whose files are cached in target/bench-web/
+#   history  the last hour of an archive of 1,000 MB on disk, and a word in all of it; its files are cached in target/bench-web/
 #   cheap    mcpp's CPU and memory with 50 containers and ten viewers for 120 seconds, and a stalled viewer's effect
 #
 # Runs all workloads by default. Each verifies the page's content, and prints its figures beside their goals. Builds

@@ -1,4 +1,4 @@
-//! The dashboard in the browser: one page, and the API that `web/dashboard/protocol.ts` describes.
+//! The dashboard in the browser: one page, and the API that `protocol` describes.
 //!
 //! * It counts and judges nothing. Rows are the terminal's snapshot, and a range is a run of `analyze` or `query`.
 //! * `access` checks every request before `routes` sees it.
@@ -11,21 +11,31 @@
 mod access;
 mod archive;
 mod changes;
+mod criteria;
+mod download;
+mod exported_rows;
 mod filter;
+mod full_record;
+mod histogram;
 mod history;
 mod host_pipeline;
 mod line;
 mod line_pages;
+mod line_scan;
 mod params;
 mod problem;
+mod protocol;
 mod read_queue;
+mod recording;
 mod reports;
 mod routes;
 mod rows;
 mod search;
+mod server_name;
 mod server_page;
 mod state;
 mod stream;
+mod viewers;
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
@@ -42,7 +52,9 @@ use crate::net::worker::Worker;
 use crate::reading::LogReadError;
 use access::Access;
 pub(crate) use host_pipeline::HostPipeline;
+pub(crate) use recording::{Recording, Survey};
 use routes::Routes;
+pub(crate) use state::PageHost;
 use state::WebState;
 
 /// Why the dashboard did not start.
@@ -67,11 +79,7 @@ pub(crate) struct WebServer {
 
 impl WebServer {
     /// Starts watching the servers of `scope`, and listens.
-    pub(crate) fn start(
-        config: WebConfig,
-        scope: FleetScope,
-        pipeline: Option<HostPipeline>,
-    ) -> Result<WebServer, WebError> {
+    pub(crate) fn start(config: WebConfig, scope: FleetScope, host: PageHost) -> Result<WebServer, WebError> {
         let listen = config.listen;
         let cannot_listen = move |cause| WebError::Listen(listen, cause);
         let listener = TcpListener::bind(listen).map_err(cannot_listen)?;
@@ -89,14 +97,11 @@ impl WebServer {
         let serve = async move || {
             let listener = tokio::net::TcpListener::from_std(listener).map_err(cannot_listen);
             let (listener, state) =
-                match listener.and_then(|listener| Ok((listener, WebState::start(scope, pipeline)?))) {
+                match listener.and_then(|listener| Ok((listener, WebState::start(scope, host)?))) {
                     Ok(parts) => parts,
                     Err(error) => return drop(started.send(Err(error))),
                 };
-            drop(
-                started
-                    .send(Ok(state.pipeline.as_ref().and_then(|pipeline| pipeline.observer(&state.viewers)))),
-            );
+            drop(started.send(Ok(state.pipeline().and_then(|pipeline| pipeline.observer(&state.viewers)))));
             let server = HttpServer {
                 tls: config.tls.clone(),
                 handler: Arc::new(Routes { access: Access::new(config, &token), state: state.clone() }),

@@ -63,17 +63,20 @@ pub struct RelayLine<'a> {
     pub time: Nanos,
 }
 
+/// Whether a value of `logger` is a relay's.
+#[inline]
+pub fn is_relay_logger(logger: Value<'_>) -> bool {
+    matches!(logger, Value::Text(name) | Value::Escaped(name) if matches!(name, b"mcpp.wrap" | b"mcpp.proxy"))
+}
+
 /// Calls `f` for each relay's line that no stage has dropped, unless a proxy before that relay sees the same traffic.
 #[inline]
 pub fn for_each_relay_line(batch: &Batch, mut f: impl FnMut(RelayLine<'_>)) {
     let mut loggers = batch.cursor(Field::LOGGER);
     while loggers.next_row() != Cursor::END {
         let number = loggers.next_row();
-        let (Value::Text(logger) | Value::Escaped(logger)) = batch.cell_value(loggers.take(number)) else {
-            continue;
-        };
         let row = &batch.rows[number as usize];
-        if matches!(logger, b"mcpp.wrap" | b"mcpp.proxy")
+        if is_relay_logger(batch.cell_value(loggers.take(number)))
             && row.alive()
             && !batch.partition.origin.observed.is_proxied(row.engine_time)
         {

@@ -16,7 +16,7 @@ use crate::event::{Batch, Cell, Event, Level, NO_TIME, Nanos, RowFlags, SharedOr
 use crate::text::human::{clean, failure_reason, headline};
 
 /// Tool names are truncated to this length.
-const MAX_TOOL_NAME_BYTES: usize = 256;
+pub(super) const MAX_TOOL_NAME_BYTES: usize = 256;
 
 /// What one batch adds to the totals.
 #[derive(Default)]

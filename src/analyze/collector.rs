@@ -3,7 +3,7 @@
 //! Lanes reduce each batch to [`BatchFacts`] in parallel, and add them to one shared [`Totals`]. Memory therefore does not
 //! grow with the number of lanes.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::watch;
 
@@ -14,20 +14,27 @@ use crate::event::reducer::{AnyAggregate, Reducer};
 use crate::event::{Batch, Schema};
 use crate::output::{SendError, SummarySink};
 
+/// The name of a batch's log, which is the server of records without one. A file's is relative to the working directory.
+pub fn log_name(batch: &Batch) -> &str {
+    static WORKING_DIR: LazyLock<String> = LazyLock::new(|| {
+        std::env::current_dir().map(|dir| dir.join("").display().to_string()).unwrap_or_default()
+    });
+
+    let name = &batch.partition.name;
+    name.strip_prefix(&*WORKING_DIR).unwrap_or(name)
+}
+
 /// Counts the records of one period. Clones share their totals.
 #[derive(Clone)]
 pub struct Collector {
     totals: Arc<Mutex<Totals>>,
     stop: watch::Sender<bool>,
-    /// With a trailing slash. Files are named relative to it.
-    working_dir: String,
 }
 
 impl Collector {
     /// Creates a collector that sets `stop` if the totals exceed a limit.
     pub fn new(totals: Totals, stop: watch::Sender<bool>) -> Collector {
-        let working_dir = std::env::current_dir().map(|dir| dir.join("").display().to_string());
-        Collector { totals: Arc::new(Mutex::new(totals)), stop, working_dir: working_dir.unwrap_or_default() }
+        Collector { totals: Arc::new(Mutex::new(totals)), stop }
     }
 
     /// Takes the totals, after the run.
@@ -44,8 +51,7 @@ impl Reducer for Collector {
     type Delta = BatchFacts;
 
     fn absorb(&self, facts: &mut BatchFacts, batch: &Batch) {
-        let name = &batch.partition.name;
-        name.strip_prefix(&self.working_dir).unwrap_or(name).clone_into(&mut facts.log);
+        log_name(batch).clone_into(&mut facts.log);
         facts.add(batch);
     }
 

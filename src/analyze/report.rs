@@ -11,6 +11,7 @@ use crate::event::{Nanos, time};
 
 /// A point in time, written as RFC 3339 with nanoseconds, as in an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(rename = "Time", type = "string"))]
 pub struct Timestamp(pub Nanos);
 
 impl Serialize for Timestamp {

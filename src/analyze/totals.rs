@@ -37,7 +37,7 @@ const MAX_LINES: usize = 1 << 15;
 const MAX_LINES_EACH: usize = 1 << 11;
 
 /// The mask of the group that has the folded errors of a tool.
-const FOLDED: &str = "(other rare errors)";
+pub(super) const FOLDED: &str = "(other rare errors)";
 
 /// The input has more groups than fit into memory.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]

@@ -1,5 +1,7 @@
 //! `mcpp dashboard`: a view of all deployments, worst first, in the terminal or the browser.
 
+mod files;
+
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,7 +10,8 @@ use clap::Args;
 
 use super::alert_files::AlertFiles;
 use super::deployments::engines::EngineSetFlags;
-use super::deployments::selection::{SelectionFlags, TARGETS_HELP};
+use super::deployments::selection::SelectionFlags;
+use super::inputs::InputFlags;
 use super::status::{parse_interval, parse_refresh};
 use super::terminal::{ColorFlag, has_colour};
 use super::web::WebFlags;
@@ -21,8 +24,11 @@ use crate::fleet::snapshot::scope::{EngineScope, FleetScope};
 use crate::plan::web::SharedStages;
 use crate::platform::mcp::ProbeMode;
 use crate::platform::select::Selection;
+use crate::reading::arguments::Subject;
 use crate::reading::backend_source;
 use crate::tui::{Dashboard, Ending, SortOrder};
+use crate::web::PageHost;
+use files::FileFlags;
 
 /// States the default itself, because one given to clap would override the files.
 const TEAM_LABEL_HELP: &str =
@@ -32,6 +38,7 @@ const EXAMPLES: &str = "\
 Examples:
   mcpp dashboard
   mcpp dashboard --web
+  mcpp dashboard export.ndjson.gz --web
   mcpp dashboard github jira --history 24h
   mcpp dashboard --alerts alerts.yaml
   mcpp dashboard --label team=search --sort memory
@@ -43,12 +50,16 @@ Press ? for the keys, and q to quit.";
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct DashboardArgs {
-    #[arg(value_name = "TARGET", help = TARGETS_HELP)]
+    /// Deployments by name, pattern, id, template, group or Compose service; with --web, also files, directories or
+    /// s3://BUCKET/PREFIX. Default: all MCP deployments.
+    #[arg(value_name = "TARGET")]
     targets: Vec<String>,
     #[command(flatten)]
     selection: SelectionFlags,
     #[command(flatten)]
     pub(super) web: WebFlags,
+    #[command(flatten)]
+    files: FileFlags,
     /// Seconds between refreshes. Exits and log lines appear at once.
     #[arg(long, value_name = "N", default_value = "5", value_parser = parse_refresh)]
     refresh: Duration,
@@ -90,11 +101,35 @@ pub fn run(args: &DashboardArgs) -> CommandResult {
     let files = AlertFiles { config: args.config.clone(), alerts: args.alerts.clone(), alert_config: None };
     let mut config = files.load_rules(args.web.is_set())?;
     config.team_label = args.team_label.clone().unwrap_or(config.team_label);
+
+    let input = args.files.add_to(InputFlags {
+        inputs: args.targets.clone(),
+        selection: args.selection.clone(),
+        engine: args.engine.clone(),
+        ..InputFlags::default()
+    });
+    let names_files =
+        args.files != FileFlags::default() || input.arguments(Subject::Deployments).has_recordings();
     if args.web.is_set() {
         let web = args.web.to_config(config.web.take(), args.read_only)?;
-        let scope = engine_flags::runtime()?.block_on(to_scope(args, &config))?;
-        return super::web::serve(web, scope);
+        if !names_files {
+            match engine_flags::runtime()?.block_on(to_scope(args, &config)) {
+                Ok(scope) => return super::web::serve(web, scope, PageHost::Command),
+                // A word such as `logs` is a folder only if it is no deployment.
+                Err(_)
+                    if !args.targets.is_empty()
+                        && !input.names_deployments(&input.arguments(Subject::Files)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        let scope =
+            FleetScope { data_dir: locations::data_dir(args.data_dir.as_deref()), ..FleetScope::default() };
+        return super::web::serve(web, scope, PageHost::Files(files::open(&input)?.into()));
     }
+    if names_files {
+        return Err(usage("only the page in the browser shows files; add --web, or run `mcpp analyze`"));
+    }
+
     let is_dumb = std::env::var_os("TERM").is_some_and(|name| name == "dumb");
     if is_dumb || !io::stdin().is_terminal() || !io::stdout().is_terminal() {
         return Err(usage(

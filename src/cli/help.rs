@@ -26,7 +26,7 @@ const INTRODUCTION: &str = "{about-with-newline}\n{usage-heading} {usage}\n\n";
 
 /// The headings in their order: the commands that have one (all if none are named), its title, and its flags. A flag
 /// stands under the first heading that names it.
-const HEADINGS: [(&str, &str, &str); 16] = [
+const HEADINGS: [(&str, &str, &str); 17] = [
     (
         "logs analyze query doctor metrics test",
         "Input",
@@ -45,6 +45,11 @@ const HEADINGS: [(&str, &str, &str); 16] = [
     ("deploy", "Port and limits", "port host memory cpu optimize data-dir"),
     ("deploy", "Groups", "strategy instances canary ha-config watch reset drain force"),
     ("dashboard", "Browser", "web allow allow-host insecure"),
+    (
+        "dashboard",
+        "Files",
+        "file desktop since until as timezone date-order no-unwrap no-seek message-field time-field level-field server-field",
+    ),
     ("stop start restart", "Selection", "template"),
     ("", "Selection", "all label project"),
     (OBSERVERS, "Backend", "host backend namespace kube-context kubeconfig container max-streams"),
@@ -59,13 +64,14 @@ const HEADINGS: [(&str, &str, &str); 16] = [
 ];
 
 /// The flags that only `--help` shows, by command.
-const RARE: [(&str, &str); 6] = [
+const RARE: [(&str, &str); 7] = [
     ("", "log rules backend color no-color timezone threads kube-context kubeconfig container max-streams"),
     (
         "logs",
         "as strict grep exclude tool after-context before-context timestamps utc zone quiet header project namespace",
     ),
     ("analyze query", "as utc quiet project top file"),
+    ("dashboard", "file desktop since until as"),
     ("doctor metrics test", "as utc zone quiet file redact"),
     ("deploy", "override transport url no-pull data-dir force engine drain watch reset namespace"),
     (

@@ -62,6 +62,23 @@ pub struct InputFlags {
     /// Read --since and --until, and show times, in UTC instead of local time.
     #[arg(long)]
     pub utc: bool,
+    /// How lines are read.
+    #[command(flatten)]
+    pub lines: LineFlags,
+    /// Show times in this time zone, and start days there instead of in UTC: local, +02:00, Europe/Berlin.
+    #[arg(long, value_name = "ZONE", allow_hyphen_values = true, value_parser = parse_zone)]
+    pub zone: Option<DefaultZone>,
+    /// Parse on this many threads. Default: one per core.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
+    pub threads: Option<u16>,
+    /// Suppress the progress bar, the status line and notices about deployments.
+    #[arg(long, short)]
+    pub quiet: bool,
+}
+
+/// Flags that decide how the lines of all inputs are read.
+#[derive(Clone, Debug, Default, PartialEq, Args)]
+pub struct LineFlags {
     /// Use this deployment name for lines that have none.
     #[arg(long = "as", value_name = "NAME")]
     pub name: Option<String>,
@@ -89,15 +106,6 @@ pub struct InputFlags {
     /// Read the name of each record's server from this field or column, instead of the one that its content suggests.
     #[arg(long, value_name = "NAME", hide_short_help = true, conflicts_with = "no_unwrap")]
     pub server_field: Option<String>,
-    /// Show times in this time zone, and start days there instead of in UTC: local, +02:00, Europe/Berlin.
-    #[arg(long, value_name = "ZONE", allow_hyphen_values = true, value_parser = parse_zone)]
-    pub zone: Option<DefaultZone>,
-    /// Parse on this many threads. Default: one per core.
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
-    pub threads: Option<u16>,
-    /// Suppress the progress bar, the status line and notices about deployments.
-    #[arg(long, short)]
-    pub quiet: bool,
 }
 
 fn parse_zone(text: &str) -> Result<DefaultZone, &'static str> {
@@ -127,7 +135,7 @@ pub(super) struct InputUse {
 
 impl InputUse {
     /// The needs of a command that reduces logs to a result.
-    const REPORT: InputUse = InputUse {
+    pub(super) const REPORT: InputUse = InputUse {
         extent: Extent::ToEnd,
         needs_records: true,
         has_events: true,
@@ -234,18 +242,18 @@ impl InputFlags {
 
     pub(super) fn line_options(&self) -> LineOptions {
         LineOptions {
-            name: self.name.clone(),
-            timezone: self.timezone.clone(),
-            date_order: self.date_order.clone(),
-            keeps_envelopes: self.no_unwrap,
+            name: self.lines.name.clone(),
+            timezone: self.lines.timezone.clone(),
+            date_order: self.lines.date_order.clone(),
+            keeps_envelopes: self.lines.no_unwrap,
             fields: EnvelopeFields {
-                line: self.message_field.clone(),
-                time: self.time_field.clone(),
-                level: self.level_field.clone(),
-                server: self.server_field.clone(),
+                line: self.lines.message_field.clone(),
+                time: self.lines.time_field.clone(),
+                level: self.lines.level_field.clone(),
+                server: self.lines.server_field.clone(),
             },
             masks_secrets: self.redact,
-            reads_everything: self.no_seek,
+            reads_everything: self.lines.no_seek,
         }
     }
 
@@ -281,8 +289,9 @@ impl InputFlags {
             list.push(Input::Desktop(find_desktop_logs()?));
         }
         if !arguments.archives.is_empty() {
-            let need = ObjectNeed { period, tail: purpose.tail.as_ref(), lists_everything: self.no_seek };
-            list.push(Input::Archive(archives::fetch(&arguments.archives, need, self.quiet)?));
+            let need =
+                ObjectNeed { period, tail: purpose.tail.as_ref(), lists_everything: self.lines.no_seek };
+            list.push(Input::Archive(archives::fetch(&arguments.archives, need, self.quiet)?.into()));
         }
         Ok(list)
     }

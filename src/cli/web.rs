@@ -16,7 +16,7 @@ use crate::net::http_server::stopped;
 use crate::net::web_config::WebConfig;
 use crate::plan::Plan;
 use crate::telemetry::Progress;
-use crate::web::{HostPipeline, WebError, WebServer};
+use crate::web::{HostPipeline, PageHost, WebError, WebServer};
 
 /// The flags that override `web:` in the files.
 #[derive(Clone, Debug, Args)]
@@ -39,7 +39,7 @@ fn parse_address(text: &str) -> Result<SocketAddr, &'static str> {
     let port = || Some(SocketAddr::new(WebConfig::default().listen.ip(), text.parse().ok()?));
     port()
         .or_else(|| parse_listen(text))
-        .ok_or("write an address such as 127.0.0.1:8090, and targets before --web")
+        .ok_or("write an address such as 127.0.0.1:8090, and targets or files before --web")
 }
 
 impl WebFlags {
@@ -71,10 +71,10 @@ impl WebFlags {
 }
 
 /// Serves until a signal arrives.
-pub(super) fn serve(config: WebConfig, scope: FleetScope) -> CommandResult {
+pub(super) fn serve(config: WebConfig, scope: FleetScope, host: PageHost) -> CommandResult {
     let (stop, mut shutdown) = watch::channel(false);
     signals::listen(stop, FAILED)?;
-    let _server = start(config, scope, None)?;
+    let _server = start(config, scope, host)?;
     engine_flags::runtime()?.block_on(stopped(&mut shutdown));
     Ok(DONE)
 }
@@ -88,15 +88,11 @@ pub(super) fn start_beside(
     let Some(web) = &plan.web else { return Ok(None) };
     let scope = FleetScope::from_plan(plan, web, Some(data_dir.to_owned()));
     let pipeline = HostPipeline::new(plan, web, &scope, progress.clone());
-    start(web.config.clone(), scope, Some(pipeline)).map(Some)
+    start(web.config.clone(), scope, PageHost::Pipeline(pipeline)).map(Some)
 }
 
-fn start(
-    config: WebConfig,
-    scope: FleetScope,
-    pipeline: Option<HostPipeline>,
-) -> Result<WebServer, CommandError> {
-    let server = WebServer::start(config, scope, pipeline).map_err(|error| match error {
+fn start(config: WebConfig, scope: FleetScope, host: PageHost) -> Result<WebServer, CommandError> {
+    let server = WebServer::start(config, scope, host).map_err(|error| match error {
         WebError::Read(error) => error.into(),
         other => fail(&other.to_string()),
     })?;

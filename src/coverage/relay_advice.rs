@@ -48,6 +48,8 @@ pub struct Installation {
     pub call_log: String,
     /// The flags that name the cluster, in Kubernetes.
     pub cluster_flags: Vec<String>,
+    /// Whether the reader may not inspect the container, so that all values of its command line are masked.
+    pub masks_all_values: bool,
 }
 
 impl Installation {
@@ -105,7 +107,11 @@ pub(super) fn for_container(
 ) -> Vec<Fix> {
     let ports = distinct_ports(deployment, details);
     let proxy = proxy_ports(deployment, details, evidence, &ports);
-    let mut command = masked(details.command());
+    let mut command = if installation.masks_all_values {
+        without_values(details.command())
+    } else {
+        masked(details.command())
+    };
     if command.is_empty() {
         command.extend(UNKNOWN_COMMAND.map(str::to_owned));
     }
@@ -293,7 +299,10 @@ impl ContainerChange<'_> {
     fn remarks(&self) -> String {
         let mut remarks = String::new();
         if self.has_secrets() {
-            remarks += "; put back the secrets that are masked with `*`";
+            remarks += match self.installation.masks_all_values {
+                true => "; put back the values that are masked with `*`, which `mcpp doctor` shows",
+                false => "; put back the secrets that are masked with `*`",
+            };
         }
         if let Some(ProxyPorts { server, listen, is_assumed }) = self.proxy {
             if is_assumed {
@@ -462,6 +471,22 @@ fn proxy_ports(
 fn unused_port(server: u16, used: &[Port]) -> u16 {
     let is_free = |port: &u16| *port != server && used.iter().all(|used| used.container_port != *port);
     (10_000 + server % 10_000..=u16::MAX).find(is_free).unwrap_or(u16::MAX)
+}
+
+/// Keeps only the program and the names of flags. Any other word may be a secret, as after `-p`.
+fn without_values<'a>(command: impl Iterator<Item = &'a str>) -> Vec<String> {
+    let mask = |(at, word): (usize, &str)| {
+        let name_end = word.find(|letter: char| !letter.is_ascii_alphanumeric() && !"-_./".contains(letter));
+        let kept = match word.as_bytes() {
+            _ if at == 0 || word.starts_with("--") => {
+                name_end.map_or(word.len(), |end| end + usize::from(word[end..].starts_with('=')))
+            }
+            [b'-', letter, ..] if letter.is_ascii_alphabetic() => 2,
+            _ => 0,
+        };
+        if kept == word.len() { mask_text(word) } else { format!("{}********", &word[..kept]) }
+    };
+    command.enumerate().map(mask).collect()
 }
 
 /// Masks the secrets in a command, including those in the word after a flag such as `--token`.

@@ -68,6 +68,7 @@ pub(crate) fn installation(is_remote: bool) -> Installation {
         is_remote,
         call_log: text(&home.join("mcpp-calls.log")),
         cluster_flags: Vec::new(),
+        masks_all_values: false,
     }
 }
 

@@ -190,10 +190,7 @@ impl FleetEntry {
     /// The target that silences the worst finding. Alerts about tools name the template, not the deployment.
     pub(crate) fn silence_target(&self) -> SilenceTarget {
         if let Some(alert) = self.leading_alert() {
-            return match self.engine_label {
-                Some(_) => SilenceTarget::for_alert_among_engines(&alert.labels),
-                None => SilenceTarget::for_alert(&alert.labels),
-            };
+            return self.target_for(&alert.labels);
         }
         let worst = self.findings.first();
         let rule = worst.map_or("", |finding| finding.rule.alert_name());
@@ -204,7 +201,7 @@ impl FleetEntry {
             || !self.service.id.namespace.is_empty()
             || self.engine_label.is_some() && self.container.is_some()
         {
-            let mut labels = self.alert_labels();
+            let mut labels = self.alert_labels(worst);
             labels.retain(|name, _| {
                 ["engine", "namespace", "deployment", "template", "tool"].contains(&name.as_str())
                     || is_teams && name == "team"
@@ -221,15 +218,22 @@ impl FleetEntry {
         }
     }
 
-    /// The labels of the alert that corresponds to the worst finding.
-    fn alert_labels(&self) -> Labels {
-        let worst = self.findings.first();
-        let tool = worst.and_then(Finding::tool);
+    /// The target that silences one of its alerts.
+    pub(crate) fn target_for(&self, labels: &Labels) -> SilenceTarget {
+        match self.engine_label {
+            Some(_) => SilenceTarget::for_alert_among_engines(labels),
+            None => SilenceTarget::for_alert(labels),
+        }
+    }
+
+    /// The labels of the alert that corresponds to a finding.
+    pub(crate) fn alert_labels(&self, finding: Option<&Finding>) -> Labels {
+        let tool = finding.and_then(Finding::tool);
         let is_about_container =
-            worst.is_none_or(|finding| !matches!(finding.subject, Subject::Tool(_) | Subject::Service));
+            finding.is_none_or(|finding| !matches!(finding.subject, Subject::Tool(_) | Subject::Service));
         let own = [
             ("engine", self.engine_label.as_deref()),
-            ("alertname", worst.map(|finding| finding.rule.alert_name())),
+            ("alertname", finding.map(|finding| finding.rule.alert_name())),
             ("deployment", self.container.as_deref().filter(|_| is_about_container)),
             ("tool", tool),
         ];
@@ -260,6 +264,8 @@ pub(crate) struct Fleet {
     pub(crate) hosts: Vec<String>,
     /// The number of alerts on display.
     pub(crate) alerts: usize,
+    /// The active silences.
+    pub(crate) silences: Vec<Silence>,
     /// Notes about monitors whose alerts are unknown.
     pub(crate) notes: Vec<String>,
     /// Time of the latest container list.
@@ -446,11 +452,13 @@ impl Fleet {
             }
             entry.since = entry.leading_alert().map(|alert| alert.starts_at).or(entry.since);
             let silence = |labels: &Labels| silences.iter().find(|silence| silence.mutes(labels, self.now));
-            let labels =
-                entry.leading_alert().map_or_else(|| entry.alert_labels(), |alert| alert.labels.clone());
+            let labels = entry
+                .leading_alert()
+                .map_or_else(|| entry.alert_labels(entry.findings.first()), |alert| alert.labels.clone());
             entry.silence = silence(&labels).cloned();
             entry.alerts.iter_mut().for_each(|one| one.is_silenced = silence(&one.alert.labels).is_some());
         }
+        self.silences = silences.to_vec();
         self.disambiguate_names();
         self.entries.sort_by_cached_key(|one| (one.urgency(), one.state(), one.name.clone(), one.key()));
         let names: HashMap<EntryKey, &String> =

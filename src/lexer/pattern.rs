@@ -292,6 +292,21 @@ pub fn merge(masks: &[&str]) -> Vec<String> {
     patterns
 }
 
+/// Whether [`merge`] may turn a mask into a pattern.
+pub fn covers(mut pattern: &str, mut mask: &str) -> bool {
+    while !mask.is_empty() && mask != pattern {
+        let word = if mask.starts_with(ANY) { ANY } else { first_word(mask) };
+        let may_be_value = word.contains(char::is_alphabetic) && !is_error_name(word);
+        let Some(rest) = pattern.strip_prefix(word).or(pattern.strip_prefix(ANY).filter(|_| may_be_value))
+        else {
+            return false;
+        };
+        pattern = rest;
+        mask = &mask[word.len()..];
+    }
+    mask == pattern
+}
+
 /// A word or value of a pattern.
 struct Slot<'a> {
     start: usize,

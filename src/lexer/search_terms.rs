@@ -79,6 +79,27 @@ impl SearchTerms {
         }
     }
 
+    /// Replaces each word by the terms that `of_word` gives for it.
+    pub fn map_words(self, of_word: fn(&str) -> SearchTerms) -> SearchTerms {
+        let of_term = |term| match term {
+            SearchTerm::Word(word) => of_word(&word.text),
+            SearchTerm::Server(name) => SearchTerms::of_server(&name),
+        };
+        SearchTerms::all(
+            self.clauses.into_iter().map(|clause| SearchTerms::any(clause.into_iter().map(of_term))),
+        )
+    }
+
+    /// Like [`SearchTerms::any`] for two conditions, but keeps the clauses that they share.
+    pub fn or(self, other: SearchTerms) -> SearchTerms {
+        let mut clauses =
+            Vec::from_iter(self.clauses.iter().filter(|clause| other.clauses.contains(clause)).cloned());
+        if clauses.len() < self.clauses.len().min(other.clauses.len()) {
+            clauses.extend(SearchTerms::any([self, other]).clauses);
+        }
+        SearchTerms { clauses }
+    }
+
     /// Whether they rule out nothing.
     pub fn is_empty(&self) -> bool {
         self.clauses.is_empty()

@@ -1,5 +1,7 @@
 //! The resolved inputs of a command, and the sources that read them.
 
+use std::sync::Arc;
+
 use serde_json::{Map, Value, json};
 
 use super::desktop;
@@ -16,13 +18,14 @@ use crate::platform::discovery::{ClusterChoice, EngineChoice};
 use crate::stages::parse::{DateOrder, find_fields};
 
 /// One place that has logs.
+#[derive(Clone)]
 pub enum Input {
     /// Standard input.
     Stdin,
     /// The files that match a pattern.
     Files(String),
     /// The downloaded objects of archives in S3.
-    Archive(Download),
+    Archive(Arc<Download>),
     /// The logs of desktop clients.
     Desktop(DesktopLogs),
     /// Containers of one engine, or pods of one cluster.
@@ -32,6 +35,7 @@ pub enum Input {
 }
 
 /// The selected deployments of one backend.
+#[derive(Clone)]
 pub struct DeploymentInput {
     /// The backend.
     pub engine: EngineChoice,
@@ -61,7 +65,7 @@ pub struct LineOptions {
 }
 
 /// All that a command reads.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Inputs {
     /// The inputs.
     pub list: Vec<Input>,

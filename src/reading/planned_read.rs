@@ -75,7 +75,7 @@ pub(super) struct ReadContext {
     pub has_deployments: bool,
     pub unreachable_engines: u64,
     /// Keeps the files of archives until they are read.
-    pub downloads: Vec<Download>,
+    pub downloads: Vec<Arc<Download>>,
 }
 
 /// A checked request.

@@ -188,6 +188,7 @@ impl Console {
             format,
             tagger: None,
             human: Human {
+                hides_export: false,
                 highlight: if colour { highlight } else { Vec::new() },
                 terminal: screen != ScreenState::None,
                 is_unstyled: !colour && screen == ScreenState::None,

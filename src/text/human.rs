@@ -16,6 +16,7 @@ use std::io::Write as _;
 use regex::Regex;
 
 use crate::event::escape::unescape_into;
+use crate::event::field::RECORD_PREFIX;
 use crate::event::{Batch, Cell, Event, Field, Level, RecordField, Row, RowFlags, Span, Value, Wrapping};
 use crate::lexer::literals;
 
@@ -74,6 +75,8 @@ pub struct Human {
     pub terminal: bool,
     /// Whether the printer needs no style markers around keys, because it neither colours nor wraps.
     pub is_unstyled: bool,
+    /// Whether an exported line is shown like its original, without the fields and prefixes that the export has added.
+    pub hides_export: bool,
 }
 
 impl Human {
@@ -82,10 +85,15 @@ impl Human {
         let (batch, row) = (event.batch, event.row());
         write_header(batch, row, row.level.map_or(0, |level| level as u8), out);
         let start = out.len();
-        if self.write_ordinary(event, out).is_none() {
+        if self.restores(row) || self.write_ordinary(event, out).is_none() {
             out.truncate(start);
             self.write_any(event, out);
         }
+    }
+
+    #[inline(always)]
+    fn restores(&self, row: &Row) -> bool {
+        self.hides_export && row.flags.has(RowFlags::EXTRACTED)
     }
 
     /// Writes the text of an event that is about no tool, and whose message needs no sanitising. Returns `None` for others.
@@ -177,6 +185,9 @@ impl Human {
             None => message,
         };
         self.write_highlighted(text, out);
+        if self.restores(row) && tool.is_none() && !is_relayed {
+            write_exported_tool(event, message, out);
+        }
         let is_unwrapped = batch.origin(row).wrapping == Some(Wrapping::Export);
         if !message_is_whole_record(batch, row) || is_unwrapped && !row.flags.has(RowFlags::JSON) {
             let is_shown = |key: &[u8]| {
@@ -192,12 +203,13 @@ impl Human {
 
     /// Returns the text of an event, without time, name, level and styles.
     pub fn to_text(&self, event: &Event<'_>) -> String {
-        let mut draft = Vec::new();
+        let mut draft = Vec::with_capacity(256);
         self.encode(event, &mut draft);
-        let is_mark = |c: char| c <= char::from(mark::PLAIN);
-        Draft::decode(&draft)
-            .map(|draft| String::from_utf8_lossy(draft.text).replace(is_mark, ""))
-            .unwrap_or_default()
+        let length = Draft::decode(&draft).map_or(0, |draft| draft.text.len());
+        draft.drain(..draft.len() - length);
+        draft.retain(|byte| *byte > mark::PLAIN);
+        String::from_utf8(draft)
+            .unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned())
     }
 
     /// Appends text with its matches highlighted.
@@ -239,7 +251,10 @@ impl Human {
             && (text.is_empty() || text.iter().any(|b| b.is_ascii_whitespace() || *b == b'"' || *b == b'='));
         let key = clean(batch.text.plain(pair.key, &mut scratch), self.terminal);
         let value = clean(text, self.terminal);
-        if contains_pair(message, &key, &value) {
+        let key = key.strip_prefix(RECORD_PREFIX).filter(|_| self.restores(row)).unwrap_or(&key);
+        if contains_pair(message, key, &value)
+            || self.restores(row) && repeats_exported_message(message, key, &value)
+        {
             return;
         }
         let signs = if self.is_unstyled { 1 } else { 2 };
@@ -326,6 +341,29 @@ fn is_from_message(batch: &Batch, row: &Row, pair: &RecordField) -> bool {
             words.into_iter().any(|word| word == number.as_bytes())
         }
         _ => false,
+    }
+}
+
+/// [`is_from_message`] for an export, which has all names in its line. Log formats supply those of ECS.
+fn repeats_exported_message(message: &str, key: &str, value: &str) -> bool {
+    if key != "user_agent"
+        && !matches!(key.split_once('.'), Some(("http" | "client" | "code" | "process", _)))
+    {
+        return false;
+    }
+    match value.bytes().all(|byte| byte.is_ascii_digit()) {
+        true => message.split(|letter: char| !letter.is_ascii_digit()).any(|number| number == value),
+        false => message.contains(value),
+    }
+}
+
+/// An export has a record's own field `tool` as the name of its tool.
+fn write_exported_tool(event: &Event<'_>, message: &str, out: &mut Vec<u8>) {
+    let mut name = Vec::new();
+    write_value(event.batch.assigned_value(event.index, Field::TOOL_NAME), &mut name);
+    let name = clean(&name, true);
+    if !message.contains(&*name) && event.batch.own_value(event.row(), b"tool") == Value::Missing {
+        write!(out, " tool={name}").expect("writing to a Vec cannot fail");
     }
 }
 
@@ -427,6 +465,9 @@ impl<'a> ToolSummary<'a> {
         if error.is_none() && duration.is_none() && !call {
             return None;
         }
+        // An export lacks `tool.end`, so a call that ends with an error's level is no certain success.
+        let row = event.row();
+        let call = call && !(row.flags.has(RowFlags::EXTRACTED) && row.level >= Some(Level::Error));
         let mut name = Vec::new();
         write_value(value(Field::TOOL_NAME), &mut name);
         Some(ToolSummary { name: clean(&name, true).replace('\n', " "), error, duration, call })

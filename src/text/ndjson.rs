@@ -500,7 +500,8 @@ pub fn hex_digits(id: EventId) -> [u8; 32] {
     let mut digits = [0; 32];
     dispatch!(fearless_simd::Level::baseline(), simd => {
         let bytes = u8x16::from_slice(simd, &id.0.to_be_bytes());
-        let (high, low) = (bytes >> 4, bytes & 15);
+        let high = bytes >> 4;
+        let low = bytes & 15;
         for (half, values) in digits.as_chunks_mut::<16>().0.iter_mut().zip([high.zip_low(low), high.zip_high(low)]) {
             *half = values.simd_gt(9).select(values + (b'a' - 10), values + b'0').into();
         }

@@ -91,7 +91,15 @@ impl Access {
                 Problem::new(StatusCode::MISDIRECTED_REQUEST, "the dashboard does not have this host name");
             return Err(problem.with_help("add it with --allow-host or web.allow_host, or set web.url"));
         };
-        let (path, is_change) = (head.uri.path(), !head.method.is_safe());
+        let path = self.own_path(head.uri.path());
+        let is_change = !head.method.is_safe();
+        if path != "/" && !path.starts_with("/api/") {
+            let problem = Problem::new(StatusCode::NOT_FOUND, "the dashboard does not have this path");
+            return Err(
+                problem.with_help("if a proxy passes its path on, set web.url to the page's whole address")
+            );
+        }
+
         let bearer = header_text(head, header::AUTHORIZATION).and_then(|text| text.split_once(' '));
         let is_script = bearer
             .is_some_and(|(scheme, token)| scheme.eq_ignore_ascii_case("bearer") && self.is_token(token));
@@ -121,6 +129,20 @@ impl Access {
             return Err(problem.with_help("send Content-Type: application/json"));
         }
         Ok(caller)
+    }
+
+    /// Removes the path of `web.url`, which a proxy may or may not have removed.
+    ///
+    /// No other prefix is accepted, because it would bypass a proxy's rules for paths.
+    pub(super) fn own_path<'a>(&self, path: &'a str) -> &'a str {
+        let base = self.config.url.as_ref().map_or("", |url| url.path().trim_end_matches('/'));
+        // A proxy that replaces `/logs` by `/` doubles the slash.
+        let undoubled = path.strip_prefix('/').filter(|rest| rest.starts_with('/') && !base.is_empty());
+        match path.strip_prefix(base).or(undoubled) {
+            Some("" | "/") => "/",
+            Some(rest) if rest.starts_with("/api/") => rest,
+            _ => path,
+        }
     }
 
     fn is_own_host(&self, host: &str) -> bool {

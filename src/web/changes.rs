@@ -6,14 +6,14 @@ use std::sync::Arc;
 use hyper::StatusCode;
 
 use super::problem::{ApiResult, Problem, to_body};
-use super::rows;
+use super::protocol::ChangeResult;
+use super::rows::{self, Silencing};
 use super::state::WebState;
 use crate::config::Interval;
 use crate::config::web::Permission;
 use crate::event::nanos;
 use crate::fleet::snapshot::live::{ChangeError, ContainerRequest, Operation};
 use crate::text::human::blank_controls;
-use crate::text::json_yaml::object;
 
 /// The changes that one request may make.
 pub(super) struct Changes<'a> {
@@ -46,16 +46,29 @@ impl Changes<'_> {
         change.await.map_err(Problem::unavailable)?
     }
 
-    /// Silences a row's worst problem, or without a duration ends its silence.
-    pub(super) fn silence(&self, key: &str, duration: Option<&str>) -> ApiResult {
+    /// Silences the row's reason that has `target`, or else its worst problem. Without a duration, it ends that silence.
+    pub(super) fn silence(&self, key: &str, target: Option<&str>, duration: Option<&str>) -> ApiResult {
         let user = self.authorize(Permission::Silence)?;
         let live = self.state.live();
         let entry = rows::find_exact(&live, key)?;
+        let silencing = match target {
+            None => Silencing { target: entry.silence_target(), active: entry.silence.as_ref() },
+            Some(target) => {
+                let found = rows::reasons(&live.fleet, entry)
+                    .into_iter()
+                    .find(|(reason, _)| reason.silence_target == target);
+                let (_, silencing) = found.ok_or_else(|| {
+                    Problem::new(StatusCode::CONFLICT, format!("{} has no such alert at present", entry.name))
+                })?;
+                silencing
+            }
+        };
+
         let duration =
             duration.map(Interval::parse).transpose().map_err(Problem::invalid)?.map(|time| nanos(time.0));
-        let target = match (duration, &entry.silence) {
+        let target = match (duration, silencing.active) {
             (Some(0), _) => return Err(Problem::invalid("the duration is zero").with_help("write 30m or 2h")),
-            (Some(_), _) => entry.silence_target(),
+            (Some(_), _) => silencing.target,
             (None, Some(silence)) => silence.target.clone(),
             (None, None) => {
                 return Err(Problem::new(StatusCode::CONFLICT, format!("{} is not silenced", entry.name)));
@@ -73,6 +86,6 @@ fn finish(result: Result<String, ChangeError>, user: &str) -> ApiResult {
     let text = result.as_ref().map_or_else(ToString::to_string, Clone::clone);
     tracing::warn!(user, "dashboard: {}", blank_controls(&text));
     result
-        .map(|done| to_body(&object! { done: done }))
+        .map(|done| to_body(&ChangeResult { done }))
         .map_err(|error| Problem::new(StatusCode::CONFLICT, error))
 }

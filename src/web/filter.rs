@@ -1,19 +1,19 @@
-//! Selects the lines of a request: its servers, team and host, and its search. The live log and the history share it.
+//! Selects the lines of a request: its servers, team and host, and its criteria. The live log and the history share it.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use super::criteria::Criteria;
+use super::exported_rows::scope_of;
 use super::params::Params;
 use super::problem::Problem;
 use super::rows::{KeyMatch, is_named, look_up};
-use super::search::Search;
-use crate::event::{Batch, Event, Field, Origin, Value};
+use super::server_name::unscoped_name;
+use crate::event::{Batch, Event, Origin};
 use crate::expr::EvalScratch;
 use crate::fleet::snapshot::FleetEntry;
 use crate::fleet::snapshot::live::LiveFleet;
-use crate::fleet::snapshot::log_line::{field_text, text_of};
-use crate::sinks::file::scope::{ArchivedScope, SCOPE_KEY};
 
 const MAX_SERVERS: usize = 200;
 
@@ -36,11 +36,11 @@ pub(super) struct LineFilter {
     services: HashSet<String>,
     /// Set once `services` has decided about a line, because an earlier release has archived it without its scope.
     pub(super) has_guessed: Arc<AtomicBool>,
-    pub(super) search: Search,
+    pub(super) criteria: Criteria,
 }
 
 impl LineFilter {
-    pub(super) fn new(live: &LiveFleet, params: &Params, search: Search) -> Result<LineFilter, Problem> {
+    pub(super) fn new(live: &LiveFleet, params: &Params, criteria: Criteria) -> Result<LineFilter, Problem> {
         if params.all("server").count() > MAX_SERVERS {
             return Err(Problem::invalid(format!("more than {MAX_SERVERS} servers"))
                 .with_help("select a team, or all"));
@@ -82,7 +82,7 @@ impl LineFilter {
             services: services.collect(),
             has_guessed: Arc::default(),
             engines,
-            search,
+            criteria,
         })
     }
 
@@ -95,10 +95,10 @@ impl LineFilter {
             .copied()
     }
 
-    fn has_name(&self, origin: &Origin) -> bool {
+    fn has_name(&self, batch: &Batch, origin: &Origin) -> bool {
         let namespace = origin.pod().map_or("", |[namespace, ..]| namespace);
         let is_wanted = |(name, is_deployment): &(String, bool)| {
-            is_named(name, namespace, origin.counted_as())
+            is_named(name, namespace, Some(unscoped_name(batch, origin)))
                 || !is_deployment && is_named(name, namespace, origin.template.as_deref())
         };
         self.names.is_empty() || self.names.iter().any(is_wanted)
@@ -111,15 +111,11 @@ impl LineFilter {
         if let Some(decision) = self.decision_about(origin) {
             return decision;
         }
-        if !self.has_name(origin) || self.team.is_none() && self.engine_names.is_none() {
-            return self.has_name(origin);
+        if !self.has_name(batch, origin) || self.team.is_none() && self.engine_names.is_none() {
+            return self.has_name(batch, origin);
         }
 
-        let scope = match batch.own_value(row, SCOPE_KEY.as_bytes()) {
-            Value::Json(text) => serde_json::from_slice::<ArchivedScope>(text).ok(),
-            _ => None,
-        };
-        let Some(scope) = scope else {
+        let Some(scope) = scope_of(batch, row) else {
             self.has_guessed.store(true, Ordering::Relaxed);
             return origin
                 .template
@@ -137,7 +133,7 @@ impl LineFilter {
             self.team.as_ref().is_none_or(|(label, team)| origin.label(label) == Some(team))
         };
         let selects = |origin| {
-            self.decision_about(origin).unwrap_or_else(|| is_in_team(origin) && self.has_name(origin))
+            self.decision_about(origin).unwrap_or_else(|| is_in_team(origin) && self.has_name(batch, origin))
         };
         let origins = Vec::from_iter(batch.origins.iter().map(|shared| selects(&shared.origin)));
 
@@ -145,25 +141,9 @@ impl LineFilter {
         move |index| origins[usize::from(batch.rows[index].origin)] && is_found(index)
     }
 
-    /// Returns the test of the search alone.
+    /// Returns the test of the criteria alone.
     pub(super) fn searcher<'a>(&'a self, batch: &'a Batch) -> impl FnMut(usize) -> bool + 'a {
         let mut scratch = EvalScratch::default();
-        move |index| {
-            self.search.condition.as_ref().is_none_or(|condition| condition.eval(batch, index, &mut scratch))
-                && (self.search.words.is_empty() || self.has_words(&Event { batch, index }))
-        }
-    }
-
-    /// Searches the level, the logger, the message and the text on display. The raw record of an archive also has ids and keys.
-    fn has_words(&self, event: &Event<'_>) -> bool {
-        let text = text_of(event);
-        let level = event.row().level.map_or("", |level| level.as_str());
-        let logger = String::from_utf8_lossy(field_text(event, Field::LOGGER).unwrap_or_default());
-        let mut scratch = Vec::new();
-        let message = String::from_utf8_lossy(event.batch.text.plain(event.row().message, &mut scratch));
-        self.search.words.iter().all(|word| {
-            [&*text, &message, &logger].iter().any(|part| word.is_match(part))
-                || word.as_str().eq_ignore_ascii_case(level)
-        })
+        move |index| self.criteria.matches(Event { batch, index }, &mut scratch)
     }
 }

@@ -1,24 +1,26 @@
-//! Reads a period of the containers' logs or of the archive, and lists the reasons why records may be missing.
+//! Reads a period of the containers' logs, the archive or files, and lists the reasons why records may be missing.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use hyper::StatusCode;
-use serde::Serialize;
 use serde_json::json;
 
 use super::archive::Archive;
+use super::criteria::Criteria;
+use super::exported_rows::{remove_ids, restore_outcomes};
 use super::filter::LineFilter;
-use super::line::remove_ids;
+use super::line::UNTIMED;
 use super::params::{Params, TimeRange};
 use super::problem::Problem;
+use super::protocol::Coverage;
 use super::read_queue::Stop;
-use super::search::Search;
+use super::recording::Recording;
 use super::state::WebState;
 use crate::analyze::report::Timestamp;
 use crate::config::{Diags, Settings};
-use crate::event::{Batch, DropReason, EventId, Nanos, Schema};
+use crate::event::{Batch, DropReason, EventId, Nanos, RowFlags, Schema};
 use crate::fleet::snapshot::live::LiveFleet;
 use crate::fleet::snapshot::scope::{EngineScope, FleetScope};
 use crate::input::backlog_limit::Dependence;
@@ -27,7 +29,7 @@ use crate::masking::mask_text;
 use crate::reading::{LogRequest, Period, ReadOptions};
 use crate::stages::Map;
 use crate::telemetry::error_chain;
-use crate::text::json_yaml::object;
+use crate::wording::count;
 
 /// A rotation changes the archive's files twice: it renames one, and then compresses it.
 const ARCHIVE_ATTEMPTS: usize = 3;
@@ -35,52 +37,72 @@ const ARCHIVE_ATTEMPTS: usize = 3;
 /// The memory for a read's batches. Its sinks keep none, so a larger budget only reads further ahead.
 const READ_MEMORY: usize = 16 << 20;
 
+/// The place that has earlier lines.
+#[derive(Clone)]
+pub(super) enum Source {
+    Containers(Vec<EngineScope>),
+    Archive(Arc<Archive>),
+    Files(Arc<Recording>),
+}
+
 /// The history of the lines that a request selects.
 pub(super) struct History {
     scope: Arc<FleetScope>,
-    pub(super) archive: Option<Arc<Archive>>,
-    /// The engines to read if there is no archive.
-    engines: Vec<EngineScope>,
+    pub(super) source: Source,
     filter: Arc<LineFilter>,
     /// The fields of records that the request reads.
     pub(super) fields: Vec<String>,
     /// The state before any read.
-    coverage: Coverage,
+    known: ReadNotes,
 }
 
-/// How complete a read was.
+/// The reasons why a result may say less than it seems to.
 #[derive(Clone, Default)]
-pub(super) struct Coverage {
-    /// Whether a log was not read to its end.
-    pub(super) is_partial: bool,
+pub(super) struct ReadNotes {
+    /// The reasons why records are missing.
+    pub(super) losses: BTreeSet<String>,
+    pub(super) doubts: BTreeSet<String>,
     pub(super) gaps: u64,
-    pub(super) notes: BTreeSet<String>,
+    /// The logs whose format was not understood.
+    pub(super) unknown_logs: BTreeSet<String>,
     starts: Option<Nanos>,
 }
 
-impl Coverage {
-    fn add_loss(&mut self, note: String) {
-        self.is_partial = true;
-        self.notes.insert(note);
+impl ReadNotes {
+    pub(super) fn add_loss(&mut self, note: String) {
+        self.losses.insert(note);
+    }
+
+    /// Counts the gaps as a loss, for a result that does not show them.
+    pub(super) fn add_gaps(&mut self) {
+        self.losses.extend((self.gaps > 0).then(|| format!("the logs have {}", count(self.gaps, "gap"))));
     }
 
     /// Adds the holes of the period that a report is compared with.
-    pub(super) fn add_baseline(&mut self, baseline: Coverage) {
-        self.is_partial |= baseline.is_partial;
-        self.notes.extend(baseline.notes);
-        self.notes.extend(baseline.starts.map(|_| {
+    pub(super) fn add_baseline(&mut self, baseline: ReadNotes) {
+        self.losses.extend(baseline.losses);
+        self.doubts.extend(baseline.doubts);
+        self.doubts.extend(baseline.starts.map(|_| {
             "the archive lacks the start of the earlier period, so an old error may look new".to_owned()
         }));
     }
 
-    pub(super) fn to_object(&self, range: &TimeRange) -> impl Serialize {
-        let (since, until) = (Timestamp(*range.start()), Timestamp(*range.end()));
-        object! { since: since, until: until, starts: self.starts.map(Timestamp), notes: &self.notes }
+    pub(super) fn to_coverage(&self, range: &TimeRange) -> Coverage {
+        Coverage {
+            since: Timestamp(*range.start()),
+            until: Timestamp(*range.end()),
+            starts: self.starts.map(Timestamp),
+            notes: self.losses.union(&self.doubts).cloned().collect(),
+        }
     }
 }
 
+/// The period to read for a range. The records without a time are in every period that has no start.
 pub(super) fn to_period(range: &TimeRange) -> Period {
-    Period { since: Some(*range.start()), until: Some(*range.end()) }
+    Period {
+        since: Some(*range.start()).filter(|since| *since >= UNTIMED),
+        until: Some(*range.end()).filter(|until| (UNTIMED..Nanos::MAX).contains(until)),
+    }
 }
 
 impl History {
@@ -88,21 +110,28 @@ impl History {
     pub(super) async fn select(
         state: &WebState,
         params: &Params,
-        search: Search,
+        criteria: Criteria,
     ) -> Result<History, Problem> {
-        let Some((pipeline, archive)) = state.pipeline.as_ref().zip(state.archive()) else {
-            return History::of_containers(&state.live(), params, search);
+        if let Some(recording) = state.recording() {
+            let mut history =
+                History::new(&state.live(), params, criteria, Source::Files(recording.clone()))?;
+            history.known.losses.extend(recording.losses.iter().map(|loss| mask_text(loss)));
+            return Ok(history);
+        }
+        let Some((pipeline, archive)) = state.pipeline().zip(state.archive()) else {
+            return History::of_containers(&state.live(), params, criteria);
         };
-        let mut history =
-            History { archive: Some(archive.clone()), ..History::new(&state.live(), params, search)? };
-        history.coverage.notes.extend(pipeline.problems());
+
+        let mut history = History::new(&state.live(), params, criteria, Source::Archive(archive.clone()))?;
+        history.known.doubts.extend(pipeline.faults());
+        history.known.losses.extend(pipeline.backlog());
         for (id, message) in pipeline.progress.read.failed_containers() {
             if history.filter.listed.get(&id) == Some(&true) {
-                history.coverage.add_loss(mask_text(&message));
+                history.known.add_loss(mask_text(&message));
             }
         }
         if !pipeline.wait_for_archive(archive).await {
-            history.coverage.add_loss("the latest lines are not in the archive yet".to_owned());
+            history.known.add_loss("the latest lines are not in the archive yet".to_owned());
         }
         Ok(history)
     }
@@ -111,25 +140,27 @@ impl History {
     pub(super) fn of_containers(
         live: &LiveFleet,
         params: &Params,
-        search: Search,
+        criteria: Criteria,
     ) -> Result<History, Problem> {
-        let mut history = History::new(live, params, search)?;
-        history.engines = select_engines(live, &history.filter, &mut history.coverage)?;
+        let mut history = History::new(live, params, criteria, Source::Containers(Vec::new()))?;
+        history.source = Source::Containers(select_engines(live, &history.filter, &mut history.known)?);
         Ok(history)
     }
 
-    fn new(live: &LiveFleet, params: &Params, search: Search) -> Result<History, Problem> {
-        let names = search.condition.iter().flat_map(|condition| condition.field_names());
-        let fields = names.map(|(name, _)| name.to_owned()).collect();
-        let filter = Arc::new(LineFilter::new(live, params, search)?);
-        Ok(History {
-            scope: live.scope.clone(),
-            archive: None,
-            engines: Vec::new(),
-            filter,
-            fields,
-            coverage: Coverage::default(),
-        })
+    fn new(
+        live: &LiveFleet,
+        params: &Params,
+        criteria: Criteria,
+        source: Source,
+    ) -> Result<History, Problem> {
+        let fields = criteria.field_names();
+        let filter = Arc::new(LineFilter::new(live, params, criteria)?);
+        Ok(History { scope: live.scope.clone(), source, filter, fields, known: ReadNotes::default() })
+    }
+
+    /// Whether an index may rule out most of a long range.
+    pub(super) fn is_indexed(&self) -> bool {
+        !matches!(self.source, Source::Containers(_)) && !self.filter.criteria.index_terms().is_empty()
     }
 
     /// Reads the selected records of `range` into the sink that `attach` adds. A repeated read gets a new sink.
@@ -138,15 +169,27 @@ impl History {
         range: &TimeRange,
         stop: &Stop,
         attach: impl Fn(LogRequest) -> Result<(LogRequest, S), Problem>,
-    ) -> Result<(S, Coverage), Problem> {
+    ) -> Result<(S, ReadNotes), Problem> {
         let run = |request: LogRequest| {
-            let stage = SelectLines { filter: self.filter.clone(), is_archived: self.archive.is_some() };
+            let stage = SelectLines { filter: self.filter.clone(), source: self.source.clone() };
             let (request, sink) = attach(request.within(to_period(range)).redact().select(stage))?;
             Ok((sink, self.run(request, stop)?))
         };
-        let Some(archive) = &self.archive else {
-            return run(self.scope.request(&self.engines, *range.start()));
-        };
+        match &self.source {
+            Source::Containers(engines) => run(self.scope.request(engines, *range.start())),
+            Source::Archive(archive) => self.read_archive(archive, range, stop, run),
+            Source::Files(recording) => run(recording.request(self.filter.criteria.index_terms())),
+        }
+    }
+
+    /// Repeats `run` if the archive is rotated meanwhile.
+    fn read_archive<S>(
+        &self,
+        archive: &Archive,
+        range: &TimeRange,
+        stop: &Stop,
+        run: impl Fn(LogRequest) -> Result<(S, ReadNotes), Problem>,
+    ) -> Result<(S, ReadNotes), Problem> {
         let mut attempts = 1..;
         loop {
             let part = archive.select(range, stop)?;
@@ -156,28 +199,28 @@ impl History {
                 "dashboard",
                 json!({ "file": { "paths": paths, "longest_line": "64MiB" } }),
             )
-            .needs_terms(self.filter.search.archived_terms())
+            .needs_terms(self.filter.criteria.index_terms())
             .depends_on(Dependence::Calls));
             let is_whole = archive.is_unchanged(&part)?;
             if is_whole || *stop.borrow() || attempts.next() == Some(ARCHIVE_ATTEMPTS) {
-                let (sink, mut coverage) = result?;
-                coverage.starts = part.starts;
+                let (sink, mut notes) = result?;
+                notes.starts = part.starts;
                 if self.filter.has_guessed.load(Ordering::Relaxed) {
                     let note = "older lines of the archive have no teams and hosts: a removed container counts if a \
                                 selected server has its name or template";
-                    coverage.notes.insert(note.to_owned());
+                    notes.doubts.insert(note.to_owned());
                 }
                 if !is_whole {
-                    coverage.add_loss(
+                    notes.add_loss(
                         "the archive was rotated during the read, so lines may be missing".to_owned(),
                     );
                 }
-                return Ok((sink, coverage));
+                return Ok((sink, notes));
             }
         }
     }
 
-    fn run(&self, request: LogRequest, stop: &Stop) -> Result<Coverage, Problem> {
+    fn run(&self, request: LogRequest, stop: &Stop) -> Result<ReadNotes, Problem> {
         let options = ReadOptions { explains_input: true, ..ReadOptions::default() };
 
         let cannot_read =
@@ -191,10 +234,17 @@ impl History {
         if !losses.is_empty() && outcome.is_empty() {
             return Err(cannot_read(losses.join("; ")));
         }
-        let mut coverage = Coverage { gaps: outcome.gaps(), ..self.coverage.clone() };
-        losses.iter().for_each(|loss| coverage.add_loss(mask_text(loss)));
-        coverage.notes.extend(outcome.notes());
-        Ok(coverage)
+        let mut notes = ReadNotes { gaps: outcome.gaps(), ..self.known.clone() };
+        losses.iter().for_each(|loss| notes.add_loss(mask_text(loss)));
+        notes.doubts.extend(outcome.notes().iter().map(|note| mask_text(note)));
+        notes.unknown_logs.extend(outcome.unknown_logs());
+        if outcome.has_incomplete_export() {
+            notes.add_loss(
+                "an export is only a part of its log service's answer; mcpp's own log has the remedy"
+                    .to_owned(),
+            );
+        }
+        Ok(notes)
     }
 }
 
@@ -202,19 +252,18 @@ impl History {
 fn select_engines(
     live: &LiveFleet,
     filter: &LineFilter,
-    coverage: &mut Coverage,
+    notes: &mut ReadNotes,
 ) -> Result<Vec<EngineScope>, Problem> {
     let mut engines = Vec::new();
     for (at, host) in live.fleet.hosts.iter().enumerate().filter(|(at, _)| filter.engines[*at]) {
         let Some((engine, readers)) =
             live.scope.engines.get(at).filter(|engine| !engine.omits_logs()).zip(live.engines.get(at))
         else {
-            coverage
-                .add_loss("forwarded lines have no history; name a `file` sink in web.history".to_owned());
+            notes.add_loss("forwarded lines have no history; name a `file` sink in web.history".to_owned());
             continue;
         };
         if readers.watch.state().outage.is_some() {
-            coverage.add_loss(format!("the logs of {host} are missing, because it is unreachable"));
+            notes.add_loss(format!("the logs of {host} are missing, because it is unreachable"));
             continue;
         }
         let listed = live
@@ -230,8 +279,8 @@ fn select_engines(
         );
     }
     if engines.is_empty() {
-        let error = coverage
-            .notes
+        let error = notes
+            .losses
             .first()
             .map_or("no server fits this selection; choose another team or host", String::as_str);
         return Err(Problem::new(StatusCode::CONFLICT, error));
@@ -242,7 +291,7 @@ fn select_engines(
 /// The stage that applies a [`LineFilter`].
 struct SelectLines {
     filter: Arc<LineFilter>,
-    is_archived: bool,
+    source: Source,
 }
 
 impl Map for SelectLines {
@@ -257,14 +306,19 @@ impl Map for SelectLines {
         let remove = |batch: &mut Batch, rows: Vec<usize>| {
             rows.into_iter().for_each(|index| batch.drop_row(index, DropReason::Filtered));
         };
-        if !self.is_archived {
+        if let Source::Containers(_) = self.source {
             let rows = others(batch, &mut self.filter.matcher(batch));
             return remove(batch, rows);
         }
 
         let rows = others(batch, &mut |index| self.filter.selects_archived(batch, index));
         remove(batch, rows);
-        remove_ids(batch, |batch, row| parse_id(batch.text.stored(row.raw)).map(EventId));
+        restore_outcomes(batch);
+        let is_archive = matches!(self.source, Source::Archive(_));
+        remove_ids(batch, |batch, row| {
+            let is_exported = is_archive || row.flags.has(RowFlags::EXTRACTED);
+            (is_exported && row.alive()).then(|| parse_id(batch.text.stored(row.raw)).map(EventId))?
+        });
         let rows = others(batch, &mut self.filter.searcher(batch));
         remove(batch, rows);
     }

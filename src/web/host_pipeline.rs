@@ -10,7 +10,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::archive::Archive;
-use super::line::{Viewers, remove_ids};
+use super::exported_rows::remove_ids;
+use super::viewers::Viewers;
 use crate::activity::log_counts::LogCounts;
 use crate::engine::tap::BatchObserver;
 use crate::event::reducer::Reducer as _;
@@ -88,19 +89,18 @@ impl HostPipeline {
         (has_archive || self.forwarded.is_some()).then(|| BatchObserver(Arc::new(observe)))
     }
 
-    /// The reasons why the pipeline's lines may be late.
-    pub(super) fn problems(&self) -> Vec<String> {
-        let progress = &self.progress;
+    /// The failing components, which may delay lines.
+    pub(super) fn faults(&self) -> Vec<String> {
         let faults =
-            progress.to_account().faults.into_iter().filter(|fault| fault.impact != Impact::Starting);
-        let mut all: Vec<String> = faults
-            .map(|fault| format!("the {} fails: {}", fault.component, mask_text(&fault.reason)))
-            .collect();
-        let backlog = progress.read.backlog.get().saturating_sub(progress.bytes.get());
-        if self.archive.is_some() && backlog > NOTABLE_BACKLOG {
-            all.push(format!("{} of logs are not in the archive yet", human::bytes(backlog)));
-        }
-        all
+            self.progress.to_account().faults.into_iter().filter(|fault| fault.impact != Impact::Starting);
+        faults.map(|fault| format!("the {} fails: {}", fault.component, mask_text(&fault.reason))).collect()
+    }
+
+    /// A note if the archive is far behind the logs.
+    pub(super) fn backlog(&self) -> Option<String> {
+        let backlog = self.progress.read.backlog.get().saturating_sub(self.progress.bytes.get());
+        let is_notable = self.archive.is_some() && backlog > NOTABLE_BACKLOG;
+        is_notable.then(|| format!("{} of logs are not in the archive yet", human::bytes(backlog)))
     }
 
     /// Waits until the archive has the lines that are on their way to it. Returns whether it does.

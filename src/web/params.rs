@@ -3,11 +3,16 @@
 use std::ops::RangeInclusive;
 
 use super::problem::Problem;
-use crate::config::units::parse_time_bound;
-use crate::event::{HOUR, Nanos, unix_now};
+use crate::config::units::{parse_time, parse_time_bound};
+use crate::event::time_resolution::DefaultZone;
+use crate::event::{EventId, HOUR, Nanos, unix_now};
+use crate::reading::Period;
 
 /// A period that includes its ends.
 pub(super) type TimeRange = RangeInclusive<Nanos>;
+
+/// Identifies and orders lines.
+pub(super) type Cursor = (Nanos, EventId);
 
 /// Decoded parameters. An empty one counts as absent.
 pub(super) struct Params(Vec<(String, String)>);
@@ -38,13 +43,41 @@ impl Params {
     pub(super) fn range(&self, ahead: Nanos) -> Result<TimeRange, Problem> {
         let now = unix_now();
         let until = self.time("until", now)?;
-        let range = self.time("since", now)?.unwrap_or((until.unwrap_or(now) - HOUR).max(0))
-            ..=until.unwrap_or(now + ahead);
-        if range.is_empty() {
-            return Err(
-                Problem::invalid("the range ends before it begins").with_help("choose an earlier start")
-            );
-        }
-        Ok(range)
+        let since = self.time("since", now)?.unwrap_or((until.unwrap_or(now) - HOUR).max(0));
+        checked(since..=until.unwrap_or(now + ahead))
     }
+
+    /// The period of `since` and `until`, which default to `whole`. Durations count back from `last`.
+    pub(super) fn range_of_files(&self, last: Nanos, whole: Period) -> Result<TimeRange, Problem> {
+        let since = self.time("since", last)?.max(whole.since);
+        let until = self.time("until", last)?.into_iter().chain(whole.until).min();
+        checked(since.unwrap_or(0).max(0)..=until.unwrap_or(Nanos::MAX))
+    }
+
+    /// Parses `TIME_ID`, or a time alone, which precedes its lines.
+    pub(super) fn cursor(&self, name: &'static str) -> Result<Option<Cursor>, Problem> {
+        let parse = |text: &str| {
+            let (time, id) = text
+                .split_once('_')
+                .map_or((text, Some(EventId(0))), |(time, id)| (time, EventId::parse(id)));
+            let cursor = parse_time(time, true).filter(|time| *time >= 0).zip(id);
+            cursor.ok_or_else(|| {
+                Problem::invalid(format!("{name}: not the place of a line")).with_help("copy the whole link")
+            })
+        };
+        self.get(name).map(parse).transpose()
+    }
+
+    /// The browser's time zone.
+    pub(super) fn zone(&self) -> Result<Option<DefaultZone>, Problem> {
+        let parse = |name| DefaultZone::parse(name).ok_or_else(|| Problem::invalid("unknown time zone"));
+        self.get("zone").map(parse).transpose()
+    }
+}
+
+fn checked(range: TimeRange) -> Result<TimeRange, Problem> {
+    if range.is_empty() {
+        return Err(Problem::invalid("the range ends before it begins").with_help("choose an earlier start"));
+    }
+    Ok(range)
 }

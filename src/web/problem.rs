@@ -11,6 +11,7 @@ pub(super) type ApiResult = Result<Bytes, Problem>;
 
 /// A failed request, or a warning about a search.
 #[derive(Clone, Debug, Serialize)]
+#[cfg_attr(test, derive(ts_rs::TS), ts(optional_fields))]
 pub(super) struct Problem {
     #[serde(skip)]
     pub(super) status: StatusCode,
@@ -20,11 +21,14 @@ pub(super) struct Problem {
     pub(super) span: Option<[usize; 2]>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) help: Option<String>,
+    /// Whether a warning matters only if the search finds nothing, because the text may be pasted from a line.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) is_hint: Option<bool>,
 }
 
 impl Problem {
     pub(super) fn new(status: StatusCode, error: impl Display) -> Problem {
-        Problem { status, error: error.to_string(), span: None, help: None }
+        Problem { status, error: error.to_string(), span: None, help: None, is_hint: None }
     }
 
     /// A mistake in the request.

@@ -6,7 +6,7 @@
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures_util::FutureExt as _;
 use futures_util::future::WeakShared;
@@ -20,6 +20,17 @@ const MAX_READS: usize = 2;
 
 /// Limit on the results that are kept for equal requests.
 const MAX_KEPT_BYTES: usize = 16 << 20;
+
+/// The shortest time between two reads of a live range.
+const MIN_REFRESH: Duration = Duration::from_secs(30);
+
+/// A live range is read for at most this part of the time.
+const REFRESH_FACTOR: u32 = 10;
+
+/// The time after which to repeat the read of a live range that has just ended.
+pub(super) fn refresh_interval(started: Instant) -> Duration {
+    MIN_REFRESH.max(started.elapsed() * REFRESH_FACTOR)
+}
 
 /// True once a read is of no use.
 pub(super) type Stop = watch::Sender<bool>;
@@ -113,8 +124,6 @@ impl ReadQueue {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use tokio::sync::mpsc;
 
     use super::*;

@@ -16,14 +16,14 @@ use super::access::{Access, Caller};
 use super::changes::Changes;
 use super::params::Params;
 use super::problem::{Problem, to_body};
+use super::protocol::Session;
 use super::search::Search;
 use super::state::WebState;
-use super::{line_pages, reports, server_page, stream};
+use super::{download, histogram, line_pages, reports, server_page, stream};
 use crate::event::{BoxFuture, unix_now};
 use crate::fleet::snapshot::live::Operation;
 use crate::lexer::percent::decode_lossy;
 use crate::net::http_server::{Handler, ServerRequest, ServerResponse, response};
-use crate::text::json_yaml::object;
 
 const PAGE: &str = include_str!("page.html");
 
@@ -49,6 +49,8 @@ enum Route {
     Search,
     Lines,
     Record,
+    Histogram,
+    Download,
     Query,
     Report,
     Server,
@@ -60,7 +62,7 @@ enum Route {
 }
 
 /// Methods and paths. `KEY` may have slashes, because proxies decode them, so its shortest path comes last.
-const ROUTES: [(&str, &str, Route); 18] = [
+const ROUTES: [(&str, &str, Route); 20] = [
     ("GET", "/", Route::Page),
     ("HEAD", "/", Route::Page),
     ("POST", "/api/login", Route::Login),
@@ -70,6 +72,8 @@ const ROUTES: [(&str, &str, Route); 18] = [
     ("GET", "/api/search", Route::Search),
     ("GET", "/api/lines", Route::Lines),
     ("GET", "/api/record", Route::Record),
+    ("GET", "/api/histogram", Route::Histogram),
+    ("GET", "/api/download", Route::Download),
     ("GET", "/api/query", Route::Query),
     ("GET", "/api/report", Route::Report),
     ("POST", "/api/silences", Route::Silence),
@@ -82,11 +86,11 @@ const ROUTES: [(&str, &str, Route); 18] = [
 ];
 
 /// Finds a request's route and key.
-fn find(head: &Parts) -> Option<(Route, String)> {
+fn find(head: &Parts, path: &str) -> Option<(Route, String)> {
     ROUTES.iter().filter(|(method, ..)| head.method == *method).find_map(|(_, pattern, route)| {
         let key = match pattern.split_once("KEY") {
-            Some((start, end)) => head.uri.path().strip_prefix(start)?.strip_suffix(end)?,
-            None => (head.uri.path() == *pattern).then_some("")?,
+            Some((start, end)) => path.strip_prefix(start)?.strip_suffix(end)?,
+            None => (path == *pattern).then_some("")?,
         };
         Some((*route, decode_lossy(key)))
     })
@@ -98,6 +102,7 @@ fn find(head: &Parts) -> Option<(Route, String)> {
 struct RequestBody {
     token: String,
     server: String,
+    target: Option<String>,
     duration: String,
 }
 
@@ -138,7 +143,8 @@ impl Routes {
         let Routes { access, state } = self;
         let (head, body) = request.into_parts();
         let caller = access.check(peer.ip(), &head, unix_now())?;
-        let (route, key) = find(&head).ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, "no such route"))?;
+        let (route, key) = find(&head, access.own_path(head.uri.path()))
+            .ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, "no such route"))?;
         let body = if head.method.is_safe() { RequestBody::default() } else { read_body(body).await? };
         let params = Params::parse(head.uri.query().unwrap_or_default());
         let user = if let Caller::Named(name) = &caller { Some(name.as_str()) } else { None };
@@ -149,10 +155,16 @@ impl Routes {
             Route::Login => return Ok(with_cookie(access.start_session(&body.token, &head, unix_now())?)),
             Route::Logout => return Ok(with_cookie(access.end_session(&head))),
             Route::Stream => return stream::open(state, &params),
-            Route::Session => to_body(
-                &object! { user: user, allow: allow, history: state.history_kind(), has_engines: !state.live().engines.is_empty() },
-            ),
-            Route::Search => Search::parse(params.get("q").unwrap_or_default())?.describe(),
+            Route::Download => return download::download(state, &params).await,
+            Route::Session => to_body(&Session {
+                user: user.map(str::to_owned),
+                allow: allow.clone(),
+                history: state.history_kind(),
+                has_engines: !state.live().engines.is_empty(),
+                files: state.recording().map(|recording| recording.describe()),
+            }),
+            Route::Search => to_body(&Search::from_params(&params).describe()),
+            Route::Histogram => histogram::histogram(state, &params, head.uri.to_string()).await?,
             Route::Lines => line_pages::lines(state, &params).await?,
             Route::Record => line_pages::record(state, &params).await?,
             Route::Query => reports::query(state, &params, head.uri.to_string()).await?,
@@ -161,8 +173,8 @@ impl Routes {
             Route::Usage => server_page::usage(state, &key, &params).await?,
             Route::Advice => server_page::advice(state, &key).await?,
             Route::Container(operation) => changes.container(operation, &key).await?,
-            Route::Silence => changes.silence(&body.server, Some(&body.duration))?,
-            Route::EndSilence => changes.silence(&body.server, None)?,
+            Route::Silence => changes.silence(&body.server, body.target.as_deref(), Some(&body.duration))?,
+            Route::EndSilence => changes.silence(&body.server, body.target.as_deref(), None)?,
         };
         Ok(json(StatusCode::OK, body))
     }

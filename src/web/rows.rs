@@ -3,21 +3,21 @@
 use std::sync::Arc;
 
 use hyper::StatusCode;
-use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
-use serde_json::{Value, json};
 
 use super::problem::Problem;
+use super::protocol::{AlertState, FleetCounts, FleetSummary, Reason, Row, Tone};
+use crate::alerts::alert::Labels;
+use crate::alerts::notify::{Silence, SilenceTarget};
 use crate::analyze::report::Timestamp;
 use crate::event::Nanos;
 use crate::fleet::monitors::FiringAlert;
 use crate::fleet::snapshot::live::LiveFleet;
-use crate::fleet::snapshot::{EntryState, FORWARDED, FleetEntry};
+use crate::fleet::snapshot::{EntryState, FORWARDED, Fleet, FleetEntry};
 use crate::health::Severity;
 use crate::health::status_text;
 use crate::masking::mask_text;
 use crate::text::human::{self, UNKNOWN};
-use crate::text::json_yaml::object;
 
 /// A snapshot, encoded once for all streams.
 #[derive(Clone, Default)]
@@ -25,8 +25,8 @@ pub(super) struct RowSet {
     pub(super) now: Nanos,
     /// Keys and rows, worst first.
     pub(super) rows: Arc<[(String, Box<RawValue>)]>,
-    /// The members of a `fleet` event that are about all rows.
-    pub(super) summary: Value,
+    /// `None` before the first snapshot.
+    pub(super) summary: Option<FleetSummary>,
 }
 
 impl RowSet {
@@ -38,18 +38,26 @@ impl RowSet {
             fleet.entries.iter().filter(|entry| is_counted(entry)).count()
         };
         let [down, warning, ok, stopped] = fleet.count_servers();
-        let counts = json!({
-            "down": down, "warning": warning, "ok": ok, "stopped": stopped, "alerts": fleet.alerts,
-            "forwarded": count(|entry| entry.forwarded.is_some() && entry.findings.is_empty()),
-            "lost_hosts": count(|entry| entry.container.is_none() && entry.state() == EntryState::Found(Severity::Lost)),
-            "calls_unknown": count(|entry| entry.hides_calls() && entry.deployment().is_none_or(|one| one.state.is_active())),
-        });
+        let counts = FleetCounts {
+            down,
+            warning,
+            ok,
+            stopped,
+            alerts: fleet.alerts,
+            forwarded: count(|entry| entry.forwarded.is_some() && entry.findings.is_empty()),
+            lost_hosts: count(|entry| {
+                entry.container.is_none() && entry.state() == EntryState::Found(Severity::Lost)
+            }),
+            calls_unknown: count(|entry| {
+                entry.hides_calls() && entry.deployment().is_none_or(|one| one.state.is_active())
+            }),
+        };
         let is_loading = live.engines.iter().any(|engine| engine.watch.state().began.is_none());
         let utc_offset = chrono::Local::now().offset().local_minus_utc() / 60;
         RowSet {
             now: fleet.now,
             rows: fleet.entries.iter().map(encode).collect(),
-            summary: json!({ "is_loading": is_loading, "counts": counts, "notes": fleet.notes, "utc_offset": utc_offset }),
+            summary: Some(FleetSummary { is_loading, counts, notes: fleet.notes.clone(), utc_offset }),
         }
     }
 }
@@ -83,7 +91,7 @@ pub(super) struct KeyMatch<'a> {
 /// Whether `wanted` is a name, alone or with its namespace.
 pub(super) fn is_named(wanted: &str, namespace: &str, name: Option<&str>) -> bool {
     let within = wanted.strip_prefix(namespace).and_then(|rest| rest.strip_prefix('/'));
-    name == Some(within.unwrap_or(wanted))
+    name.is_some_and(|name| name == wanted || Some(name) == within)
 }
 
 /// Finds the rows of a key, whose host and namespace are optional.
@@ -128,66 +136,98 @@ fn not_listed() -> Problem {
         .with_help("it was removed, is not selected, or its engine is unreachable")
 }
 
-fn tone(state: EntryState) -> &'static str {
+fn tone(state: EntryState) -> Tone {
     match state {
-        EntryState::Found(Severity::Lost | Severity::Down | Severity::Hung) => "down",
-        EntryState::Found(Severity::Failing | Severity::Warning) => "warning",
-        EntryState::Found(Severity::Halted | Severity::Idle) => "idle",
-        EntryState::Ok => "ok",
+        EntryState::Found(Severity::Lost | Severity::Down | Severity::Hung) => Tone::Down,
+        EntryState::Found(Severity::Failing | Severity::Warning) => Tone::Warning,
+        EntryState::Found(Severity::Halted | Severity::Idle) => Tone::Idle,
+        EntryState::Ok => Tone::Ok,
     }
 }
 
-/// The findings, then the alerts that repeat none of them.
-fn reasons(entry: &FleetEntry) -> Vec<impl Serialize> {
-    let reason = |state: &'static str, severity, text: &str, cause: &str, alert: Option<&FiringAlert>| {
-        object! {
-            state: state,
+/// How one alert is silenced.
+pub(super) struct Silencing<'a> {
+    pub(super) target: SilenceTarget,
+    /// The silence that covers it, whose target may be wider.
+    pub(super) active: Option<&'a Silence>,
+}
+
+/// The findings, then the other alerts.
+pub(super) fn reasons<'a>(fleet: &'a Fleet, entry: &FleetEntry) -> Vec<(Reason, Silencing<'a>)> {
+    let reason = |state, severity, text: &str, cause: &str, alert: Option<&FiringAlert>, labels: &Labels| {
+        let target = entry.target_for(labels);
+        let active = fleet.silences.iter().find(|silence| silence.mutes(labels, fleet.now));
+        let reason = Reason {
+            state,
             tone: tone(EntryState::Found(severity)),
             text: mask_text(text),
             cause: (!cause.is_empty()).then(|| mask_text(cause)),
-            alert: alert.map(|one| if one.is_silenced { "silenced" } else { "firing" }),
-        }
+            alert: alert.map(|one| if one.is_silenced { AlertState::Silenced } else { AlertState::Firing }),
+            silenced_until: active.map(|silence| Timestamp(silence.ends_at)),
+            silence_target: active.map_or(&target, |silence| &silence.target).to_string(),
+        };
+        (reason, Silencing { target, active })
     };
+
     let mut all = Vec::new();
+    let mut others = Vec::from_iter(&entry.alerts);
     for finding in &entry.findings {
-        let alert = entry.alerts.iter().find(|one| one.repeats(finding));
-        all.push(reason(finding.severity.label(), finding.severity, &finding.why, &finding.cause, alert));
+        // Of several alerts about one finding, the reader must see the one that still notifies.
+        let alert = entry.alerts.iter().filter(|one| one.repeats(finding)).min_by_key(|one| one.is_silenced);
+        let labels = alert.map_or_else(|| entry.alert_labels(Some(finding)), |one| one.alert.labels.clone());
+        all.push(reason(
+            finding.severity.label(),
+            finding.severity,
+            &finding.why,
+            &finding.cause,
+            alert,
+            &labels,
+        ));
+        others.retain(|one| !one.repeats(finding));
     }
-    for one in entry.alerts.iter().filter(|one| !entry.findings.iter().any(|finding| one.repeats(finding))) {
+    for one in others {
         let cause = one.alert.annotation("description").unwrap_or_default();
-        all.push(reason("ALERT", one.urgency(), &one.text, cause, Some(one)));
+        all.push(reason("ALERT", one.urgency(), &one.text, cause, Some(one), &one.alert.labels));
     }
     all
 }
 
-pub(super) fn to_row(live: &LiveFleet, entry: &FleetEntry) -> impl Serialize {
+pub(super) fn to_row(live: &LiveFleet, entry: &FleetEntry) -> Row {
     let (fleet, server) = (&live.fleet, entry.server.as_ref());
     let (state, tone) = match entry.state() {
         _ if entry.leading_alert().is_some() => ("ALERT", tone(entry.urgency())),
-        EntryState::Ok if entry.forwarded.is_some() => (UNKNOWN, "idle"),
-        EntryState::Ok if entry.only_runs() => ("up", "idle"),
+        EntryState::Ok if entry.forwarded.is_some() => (UNKNOWN, Tone::Idle),
+        EntryState::Ok if entry.only_runs() => ("up", Tone::Idle),
         state => (state.label(), tone(state)),
     };
     let age = entry.forwarded.as_ref().map(|own| human::time_span((fleet.now - own.last_seen).max(0)));
-    object! {
+    Row {
         key: key(live, entry),
-        name: &entry.name,
-        state: state,
-        tone: tone,
+        name: entry.name.clone(),
+        state,
+        tone,
         is_server: entry.container.is_some(),
-        container: entry.id(),
-        template: entry.service.is_template.then_some(&entry.service.id.name),
-        team: Some(&entry.service.team).filter(|team| !team.is_empty()),
-        host: fleet.hosts.get(entry.engine).filter(|_| entry.container.is_some() || !entry.findings.is_empty()),
+        container: entry.id().map(str::to_owned),
+        template: entry.service.is_template.then(|| entry.service.id.name.clone()),
+        team: Some(&entry.service.team).filter(|team| !team.is_empty()).cloned(),
+        host: fleet
+            .hosts
+            .get(entry.engine)
+            .filter(|_| entry.container.is_some() || !entry.findings.is_empty())
+            .cloned(),
         since: entry.since.map(Timestamp),
-        reasons: reasons(entry),
+        reasons: reasons(fleet, entry).into_iter().map(|(reason, _)| reason).collect(),
         remark: age.map(|age| format!("last line {age} ago")).or_else(|| status_text::group(&server?.status)),
         cpu: server.and_then(|server| server.cpu()).map(human::percent),
         memory: server.and_then(|server| server.memory()).map(human::bytes),
         calls: entry.calls().and_then(|calls| calls.calls()),
         failures: entry.calls().and_then(|calls| calls.failures()),
         silenced_until: entry.silence.as_ref().map(|silence| Timestamp(silence.ends_at)),
-        silence_target: entry.silence.as_ref().map_or_else(|| entry.silence_target(), |silence| silence.target.clone()).to_string(),
+        silence_target: entry
+            .silence
+            .as_ref()
+            .map_or_else(|| entry.silence_target(), |silence| silence.target.clone())
+            .to_string(),
         is_running: entry.deployment().is_some_and(|one| one.state.is_active()),
         can_restart: entry.changeable_id().is_ok(),
     }

@@ -1,22 +1,41 @@
-//! The text of the search field: words or a condition, and then any steps of a query, each after a `|`.
+//! The text of the search field: terms or a condition, and then any steps of a query, each after a `|`.
 //!
-//! The first part is a condition if it has an operator outside quotes. A mistake in a condition is therefore reported,
-//! and not searched for as words.
+//! * No text is an error, because any may be pasted from a line. A condition or a step with a mistake is read as terms,
+//!   and the mistake becomes a hint.
+//! * Whatever else a text means, it also finds the lines that contain it.
+//! * [`Syntax::Words`] gives a link without a syntax number the meaning that it had when it was made.
 
+mod clause;
+mod index_terms;
+mod line_text;
+mod pasted;
+mod terms;
+
+use std::ops::Range;
 use std::sync::LazyLock;
 
-use hyper::body::Bytes;
-use regex::{Regex, RegexBuilder};
+use regex::Regex;
 
-use super::problem::{Problem, to_body};
+use super::params::Params;
+use super::problem::Problem;
+use super::protocol::{SearchKind, SearchReading};
 use crate::analyze::query::{Query, QueryFormat};
 use crate::config::diagnostic::{Finding, Severity};
+use crate::event::Event;
 use crate::event::time_resolution::DefaultZone;
-use crate::expr::Expr;
+use crate::expr::{EvalScratch, Expr};
 use crate::lexer::search_terms::SearchTerms;
-use crate::text::json_yaml::object;
+use clause::{Clause, Phrase};
+use line_text::LineText;
+use pasted::Pasted;
 
+/// The rest of a longer text is not searched for.
 const MAX_BYTES: usize = 2000;
+
+/// Limit on the marked matches of one text.
+const MAX_MARKS: usize = 50;
+
+const WHERE: &str = "where ";
 
 fn pattern(text: &str) -> Regex {
     Regex::new(text).expect("the pattern is valid")
@@ -34,116 +53,153 @@ static OPERATOR: LazyLock<Regex> = LazyLock::new(|| {
     )
 });
 
-/// The page adds signs, escapes, durations and prefixes of names to a line. Longer runs of letters and digits are its own.
-fn exported_terms(word: &str) -> SearchTerms {
-    let runs = word.split(|letter: char| !letter.is_alphanumeric());
-    let is_own = |run: &&str| run.len() > 4 && !"record".contains(&run.to_lowercase());
-    SearchTerms::all(runs.filter(is_own).map(|run| SearchTerms::of_text(run, true)))
+/// How a text that is no condition is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Syntax {
+    /// `syntax=1`: all signs are parts of words.
+    Words,
+    /// See [`terms`].
+    Terms,
 }
 
-/// A checked search.
+/// A text with its meaning.
 #[derive(Clone, Default)]
 pub(super) struct Search {
     text: String,
-    /// Each must occur in a line, in any case.
-    pub(super) words: Vec<Regex>,
-    pub(super) condition: Option<Expr>,
-    /// The terms of the words in an exported line.
-    word_terms: SearchTerms,
+    /// `None` selects all lines.
+    clause: Option<Clause>,
+    pasted: Option<Pasted>,
     /// The offset of the first step.
     steps: Option<usize>,
+    /// Why the text after a `|` is no step.
+    step_mistake: Option<Problem>,
     warnings: Vec<Problem>,
 }
 
 impl Search {
-    pub(super) fn parse(text: &str) -> Result<Search, Problem> {
-        if text.len() > MAX_BYTES {
-            return Err(Problem::invalid(format!("the search is longer than {MAX_BYTES} bytes"))
-                .with_help("search for a part"));
-        }
+    /// Reads `q` and `syntax`.
+    pub(super) fn from_params(params: &Params) -> Search {
+        let syntax = if params.get("syntax") == Some("1") { Syntax::Words } else { Syntax::Terms };
+        Search::parse(params.get("q").unwrap_or_default(), syntax)
+    }
+
+    fn parse(whole: &str, syntax: Syntax) -> Search {
+        let text = &whole[..whole.floor_char_boundary(MAX_BYTES)];
         let mut search = Search { text: text.to_owned(), ..Search::default() };
-        let (mut words, mut unquoted) = (Vec::new(), String::new());
-        for token in TOKEN.captures_iter(text) {
-            if &token[0] == "|" {
-                search.steps = Some(token.get_match().end());
+        if text.len() < whole.len() {
+            search
+                .warnings
+                .push(Problem::invalid(format!("only the first {MAX_BYTES} bytes are searched for")));
+        }
+
+        let first = &text[..search.find_steps()];
+        if first.trim().is_empty() {
+            return search;
+        }
+
+        let (words, unquoted) = split_words(first);
+        let condition = OPERATOR.is_match(&unquoted).then(|| compile_condition(first));
+        let is_plain = syntax == Syntax::Words && !unquoted.split(' ').any(|token| token == "|");
+        let clause = match condition {
+            Some(Ok((condition, warnings))) => {
+                search.warnings.extend(warnings);
+                Clause::Condition(condition)
+            }
+            None if is_plain => {
+                search.clause =
+                    Some(Clause::all(words.iter().map(|word| Clause::Text(Phrase::new(word))).collect()));
+                return search;
+            }
+            _ => {
+                let (clause, hints) = terms::parse(first);
+                let mistake = condition.and_then(Result::err).filter(|_| clause.has_text(&is_of_expression));
+                let of_step = search
+                    .step_mistake
+                    .clone()
+                    .filter(|_| clause.has_text(&|word| word.contains(['|', '('])));
+                let hints = of_step.or(mistake).into_iter().chain(hints);
+                search.warnings.extend(hints.map(|hint| Problem { is_hint: Some(true), ..hint }));
+                clause
+            }
+        };
+        search.pasted = Some(Pasted::new(first.trim(), &clause));
+        search.clause = Some(clause);
+        search
+    }
+
+    /// Finds the first `|` that only valid steps follow. Returns the end of the text before it.
+    fn find_steps(&mut self) -> usize {
+        let text = &self.text;
+        let bars = TOKEN.find_iter(text).filter(|token| token.as_str() == "|").map(|token| token.range());
+        for bar in text.trim_start().starts_with("stats ").then_some(0..0).into_iter().chain(bars) {
+            match compile(text, "", bar.end..text.len(), QueryFormat::Cells, None) {
+                Ok((_, warnings)) => {
+                    self.warnings.extend(warnings);
+                    self.steps = Some(bar.end);
+                    return bar.start;
+                }
+                Err(mistake) => self.step_mistake = Some(mistake),
+            }
+            // Only a bar inside a word, as in `ERROR|WARN`, may precede the steps.
+            if bar.start == 0 || text[bar.end..].starts_with(' ') || text[..bar.start].ends_with(' ') {
                 break;
             }
-            let quoted = token.name("double").or(token.name("single"));
-            unquoted.extend([if quoted.is_some() { "\"" } else { &token[0] }, " "]);
-            words.push(
-                quoted.map_or_else(|| token[0].to_owned(), |inner| inner.as_str().replace("\\\"", "\"")),
-            );
         }
-        if !OPERATOR.is_match(&unquoted) {
-            let finder =
-                |word: &String| RegexBuilder::new(&regex::escape(word)).case_insensitive(true).build();
-            search.words = words.iter().map(finder).collect::<Result<_, _>>().map_err(Problem::invalid)?;
-            search.word_terms = SearchTerms::all(words.iter().map(|word| exported_terms(word)));
-        } else if unquoted.starts_with("stats ") {
-            search.steps = Some(0);
-        } else {
-            search.parse_condition()?;
-        }
-        if let Some(start) = search.steps {
-            let warnings = search.compile("", start..text.len(), QueryFormat::Cells, None)?.1;
-            search.warnings.extend(warnings);
-        }
-        Ok(search)
+        text.len()
     }
 
-    /// Checks the first part as a query's `where`, which it may also start with.
-    fn parse_condition(&mut self) -> Result<(), Problem> {
-        const KEYWORD: &str = "where ";
-        let first = &self.text[..self.steps.map_or(self.text.len(), |start| start - 1)];
-        let condition = first.trim_start().strip_prefix(KEYWORD).unwrap_or(first);
-        let checked =
-            self.compile(KEYWORD, first.len() - condition.len()..first.len(), QueryFormat::Cells, None);
-        let (_, warnings) = checked.map_err(|problem| {
-            let own = problem.help.as_ref().map(|help| format!("{help} ")).unwrap_or_default();
-            problem.with_help(format!("{own}(to search for this text, put it in quotes)"))
-        })?;
-        self.condition =
-            Some(Expr::parse(condition).map_err(|_| Problem::invalid("this is not one condition"))?);
-        self.warnings = warnings;
-        Ok(())
+    /// Whether it selects an event, whose secrets are masked.
+    pub(super) fn matches(&self, event: Event<'_>, scratch: &mut EvalScratch) -> bool {
+        let Some(clause) = &self.clause else { return true };
+        let line = LineText::new(event);
+        clause.matches(&line, scratch) || self.pasted.as_ref().is_some_and(|pasted| pasted.matches(&line))
     }
 
-    /// Compiles a part of the text after `prefix`. Returns its warnings too.
-    fn compile(
-        &self,
-        prefix: &str,
-        part: std::ops::Range<usize>,
-        format: QueryFormat,
-        zone: Option<DefaultZone>,
-    ) -> Result<(Query, Vec<Problem>), Problem> {
-        let (query, report) = Query::parse(&format!("{prefix}{}", &self.text[part.clone()]), format, zone);
-        let units = |offset: usize| {
-            let end = self.text.floor_char_boundary(part.start + offset.saturating_sub(prefix.len()));
-            self.text[..end].encode_utf16().count()
+    /// The places in a text that the search asks for, in order and without overlaps.
+    pub(super) fn find_in(&self, text: &str) -> Vec<Range<usize>> {
+        let find = |finder: &Regex| {
+            let places = finder.find_iter(text).take(MAX_MARKS).map(|found| found.range());
+            Vec::from_iter(places.filter(|place| !place.is_empty()))
         };
-        let to_problem = |finding: &Finding| Problem {
-            span: Some([finding.range.start, finding.range.end].map(units)),
-            help: finding.help.clone(),
-            ..Problem::invalid(&finding.message)
-        };
-        if let Some(error) = report.findings.iter().find(|finding| finding.severity == Severity::Error) {
-            return Err(to_problem(error));
+        let mut places = self.pasted.as_ref().map(|pasted| find(pasted.finder())).unwrap_or_default();
+        if places.is_empty() {
+            places.extend(self.clause.iter().flat_map(Clause::finders).flat_map(find));
         }
-        Ok((
-            query.expect("a query without errors is returned"),
-            report.findings.iter().map(to_problem).collect(),
-        ))
+
+        places.sort_by_key(|place| place.start);
+        places.dedup_by(|next, kept| {
+            let overlaps = next.start <= kept.end;
+            if overlaps {
+                kept.end = kept.end.max(next.end);
+            }
+            overlaps
+        });
+        places.truncate(MAX_MARKS);
+        places
+    }
+
+    /// The condition, if the text is one.
+    pub(super) fn condition(&self) -> Option<&Expr> {
+        if let Some(Clause::Condition(condition)) = &self.clause { Some(condition) } else { None }
     }
 
     /// The query of its steps. Without any, the query lists the records.
     pub(super) fn to_query(&self, format: QueryFormat, zone: Option<DefaultZone>) -> Result<Query, Problem> {
-        let (prefix, part) = self.steps.map_or(("where true", 0..0), |start| ("", start..self.text.len()));
-        Ok(self.compile(prefix, part, format, zone)?.0)
+        let compiled = match (self.steps, &self.step_mistake) {
+            (Some(start), _) => compile(&self.text, "", start..self.text.len(), format, zone),
+            (None, Some(mistake)) => Err(mistake.clone()),
+            (None, None) => compile("", "where true", 0..0, format, zone),
+        };
+        Ok(compiled?.0)
     }
 
-    /// The terms of the archived lines that it selects.
-    pub(super) fn archived_terms(&self) -> SearchTerms {
-        self.condition.as_ref().map_or_else(|| self.word_terms.clone(), Expr::search_terms)
+    /// The terms of the exported lines that it selects.
+    pub(super) fn index_terms(&self) -> SearchTerms {
+        let of_clause = self.clause.as_ref().map(Clause::index_terms).unwrap_or_default();
+        match &self.pasted {
+            Some(pasted) => of_clause.or(pasted.index_terms()),
+            None => of_clause,
+        }
     }
 
     /// Fails if it has steps, which a list of lines would ignore.
@@ -155,71 +211,81 @@ impl Search {
         }
     }
 
-    fn kind(&self) -> &'static str {
-        match (self.steps, &self.condition) {
-            (Some(_), _) => "table",
-            (None, Some(_)) => "condition",
-            (None, None) => "words",
+    /// The body of `GET search`.
+    pub(super) fn describe(&self) -> SearchReading {
+        SearchReading {
+            kind: match (self.steps, self.condition()) {
+                (Some(_), _) => SearchKind::Table,
+                (None, Some(_)) => SearchKind::Condition,
+                (None, None) => SearchKind::Words,
+            },
+            expression: self.clause.as_ref().map(ToString::to_string),
+            includes_text: self.clause.as_ref().is_some_and(|clause| !clause.is_words()),
+            warnings: self.warnings.clone(),
         }
     }
+}
 
-    /// The body of `GET search`.
-    pub(super) fn describe(&self) -> Bytes {
-        to_body(&object! { kind: self.kind(), warnings: &self.warnings })
+/// Whether a word is a remnant of a condition.
+fn is_of_expression(word: &str) -> bool {
+    word.contains(['<', '>', '=', '(', '['])
+        || matches!(
+            word,
+            "and" | "or" | "not" | "contains" | "matches" | "starts_with" | "ends_with" | "tool.call"
+        )
+}
+
+/// The words and quoted phrases of a text, and the text with one quote in place of each phrase.
+fn split_words(text: &str) -> (Vec<String>, String) {
+    let mut words = Vec::new();
+    let mut unquoted = String::new();
+    for token in TOKEN.captures_iter(text) {
+        let quoted = token.name("double").or(token.name("single"));
+        unquoted.extend([if quoted.is_some() { "\"" } else { &token[0] }, " "]);
+        words.push(quoted.map_or_else(|| token[0].to_owned(), |inner| inner.as_str().replace("\\\"", "\"")));
     }
+    (words, unquoted)
+}
+
+/// Checks a text as a query's `where`, which it may also start with. Returns its warnings too.
+pub(super) fn compile_condition(text: &str) -> Result<(Expr, Vec<Problem>), Problem> {
+    let condition = text.trim_start().strip_prefix(WHERE).unwrap_or(text);
+    let (_, warnings) =
+        compile(text, WHERE, text.len() - condition.len()..text.len(), QueryFormat::Cells, None)?;
+    let condition =
+        Expr::parse(condition.trim()).map_err(|_| Problem::invalid("this is not one condition"))?;
+    Ok((condition, warnings))
+}
+
+/// Compiles a part of a text after `prefix`. Returns its warnings too.
+fn compile(
+    text: &str,
+    prefix: &str,
+    part: Range<usize>,
+    format: QueryFormat,
+    zone: Option<DefaultZone>,
+) -> Result<(Query, Vec<Problem>), Problem> {
+    let (query, report) = Query::parse(&format!("{prefix}{}", &text[part.clone()]), format, zone);
+    let units = |offset: usize| {
+        let end = text.floor_char_boundary(part.start + offset.saturating_sub(prefix.len()));
+        text[..end].encode_utf16().count()
+    };
+    let to_problem = |finding: &Finding| Problem {
+        span: Some([finding.range.start, finding.range.end].map(units)),
+        help: finding.help.clone(),
+        ..Problem::invalid(&finding.message)
+    };
+
+    if let Some(error) = report.findings.iter().find(|finding| finding.severity == Severity::Error) {
+        return Err(to_problem(error));
+    }
+    Ok((query.expect("a query without errors is returned"), report.findings.iter().map(to_problem).collect()))
+}
+
+/// A text as a literal of the expression language.
+pub(super) fn quoted(text: &str) -> String {
+    format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n"))
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_operator_outside_quotes_makes_a_condition() {
-        for (text, kind, words) in [
-            ("", "words", ""),
-            ("not found in cache", "words", "not,found,in,cache"),
-            ("can't stop, won't", "words", "can't,stop,,won't"),
-            (r#""user=bob" 'a b' "say \"x\"" "open"#, "words", r#"user=bob,a b,say "x",",open"#),
-            (r#""a|b" stats"#, "words", r"a\|b,stats"),
-            ("level>=WARN", "condition", ""),
-            ("where tool.call", "condition", ""),
-            ("message matches 'a|b'", "condition", ""),
-            ("exists(tool.error)", "condition", ""),
-            ("level in [WARN, ERROR]", "condition", ""),
-            ("didn't work | stats count() by level", "table", "didn't,work"),
-            ("| top 3 pattern", "table", ""),
-            ("stats count() | head 1", "table", ""),
-        ] {
-            let search = Search::parse(text).unwrap();
-            let found = Vec::from_iter(search.words.iter().map(Regex::as_str)).join(",");
-            assert_eq!((search.kind(), &*found), (kind, words), "{text}");
-        }
-    }
-
-    #[test]
-    fn a_mistake_has_its_place_in_the_units_of_a_browser() {
-        for (text, marked) in [
-            (r#"message == "😀" and tool.duration > "slow""#, r#""slow""#),
-            (r#" where tool.duration > "slow" | head 1"#, r#""slow""#),
-            ("😀 é | stat count()", "stat"),
-        ] {
-            let [start, end] = Search::parse(text).err().unwrap().span.unwrap();
-            assert_eq!(String::from_utf16_lossy(&Vec::from_iter(text.encode_utf16())[start..end]), marked);
-        }
-    }
-
-    proptest::proptest! {
-        #[test]
-        fn any_text_gives_a_query_or_a_place_within_it(
-            text in r#"(where |stats |count\(\)|level|head 1|[ "'`|=<()\[\]\\é😀a1]){0,12}"#,
-        ) {
-            match Search::parse(&text) {
-                Ok(search) => assert!(search.to_query(QueryFormat::Csv, None).is_ok()),
-                Err(problem) => {
-                    let [start, end] = problem.span.unwrap_or_default();
-                    assert!(start <= end && end <= text.encode_utf16().count());
-                }
-            }
-        }
-    }
-}
+mod tests;

@@ -4,16 +4,19 @@ use std::collections::BTreeMap;
 
 use hyper::StatusCode;
 
+use super::criteria::Criteria;
 use super::history::History;
 use super::params::Params;
 use super::problem::{ApiResult, Problem, to_body};
+use super::protocol::{
+    Advice, AdvisedFix, MissingSignal, OpenCalls, RecentTool, Replica, Server, Usage, UsageSample,
+};
 use super::read_queue::Stop;
 use super::rows;
-use super::search::Search;
 use super::state::WebState;
 use crate::analyze::report::Timestamp;
 use crate::checkpoint::locations;
-use crate::coverage::{Evidence, SIGNALS, SignalCoverage, diagnose, rules};
+use crate::coverage::{Evidence, Installation, SIGNALS, SignalCoverage, diagnose, rules};
 use crate::event::{DAY, NO_TIME, SECOND, unix_now};
 use crate::fleet::evidence::{EvidenceSink, installation_for, relay_of};
 use crate::fleet::health_tracker::LOOKBACK;
@@ -21,8 +24,6 @@ use crate::fleet::snapshot::calls::to_rows;
 use crate::health::status_text;
 use crate::lexer::percent::percent_encode;
 use crate::masking::mask_text;
-use crate::platform::Deployment;
-use crate::text::json_yaml::object;
 use crate::trends::store;
 
 /// Steps of a usage chart.
@@ -35,13 +36,22 @@ pub(super) fn details(state: &WebState, key: &str) -> ApiResult {
     let tools = activity.map(|own| to_rows(own, live.fleet.now)).unwrap_or_default();
     let tools = tools.iter().map(|tool| {
         let [p50, p95] = [0.5, 0.95].map(|share| Some(tool.calls.counts.durations.quantile(share)? * 1e3));
-        let last_error = tool.last_error.as_ref().map(|(_, text)| text);
-        object! { name: &tool.name, calls: tool.calls.calls(), failures: tool.calls.errors(), p50_ms: p50, p95_ms: p95, last_error: last_error }
+        let last_error = tool.last_error.as_ref().map(|(_, text)| text.clone());
+        RecentTool {
+            name: tool.name.clone(),
+            calls: tool.calls.calls(),
+            failures: tool.calls.errors(),
+            p50_ms: p50,
+            p95_ms: p95,
+            last_error,
+        }
     });
     let has_open = entry.calls().is_some_and(|calls| calls.running.is_some());
     let open = activity.filter(|_| has_open).into_iter().flat_map(|own| own.log.in_flight.iter().flatten());
-    let open = open.map(|(tool, calls)| {
-        object! { tool: tool, count: calls.count, oldest: (calls.oldest != NO_TIME).then_some(Timestamp(calls.oldest)) }
+    let open = open.map(|(tool, calls)| OpenCalls {
+        tool: tool.clone(),
+        count: calls.count,
+        oldest: (calls.oldest != NO_TIME).then_some(Timestamp(calls.oldest)),
     });
     let group = entry.deployment().and_then(|one| one.group());
     let members = live
@@ -58,11 +68,11 @@ pub(super) fn details(state: &WebState, key: &str) -> ApiResult {
         .iter()
         .flat_map(|status| status_text::to_facts(status, true))
         .filter(|(name, _)| *name != "Pod");
-    Ok(to_body(&object! {
+    Ok(to_body(&Server {
         row: rows::to_row(&live, entry),
         tools: Vec::from_iter(tools),
         open_calls: Vec::from_iter(open),
-        replicas: Vec::from_iter(replicas.map(|(key, text)| object! { key: key, text: mask_text(&text) })),
+        replicas: Vec::from_iter(replicas.map(|(key, text)| Replica { key, text: mask_text(&text) })),
         facts: Vec::from_iter(facts.map(|(name, value)| (name, mask_text(&value)))),
     }))
 }
@@ -90,10 +100,12 @@ pub(super) async fn usage(state: &WebState, key: &str, params: &Params) -> ApiRe
                 }
             }
         }
-        let samples = highest.into_iter().map(|(time, [cpu, memory])| {
-            object! { time: Timestamp(time * SECOND), cpu_percent: cpu, memory_bytes: memory }
+        let samples = highest.into_iter().map(|(time, [cpu, memory])| UsageSample {
+            time: Timestamp(time * SECOND),
+            cpu_percent: cpu,
+            memory_bytes: memory,
         });
-        Ok(to_body(&object! { step_ms: step * 1000, samples: Vec::from_iter(samples) }))
+        Ok(to_body(&Usage { step_ms: step * 1000, samples: Vec::from_iter(samples) }))
     };
     state.reads.run(read).await
 }
@@ -115,13 +127,13 @@ pub(super) async fn advice(state: &WebState, key: &str) -> ApiResult {
         let has_relay = relay_of(one, &engine.deployments()).is_some_and(|proxy| proxy.state.is_active());
         (
             Params::parse(&format!("server={}", percent_encode(&rows::key(&live, entry)))),
-            with_masked_command(one.clone()),
-            installation,
+            one.clone(),
+            Installation { masks_all_values: true, ..installation },
             has_relay,
         )
     };
     // The evidence is in the raw lines, which an archive lacks.
-    let history = History::of_containers(&state.live(), &params, Search::default())?;
+    let history = History::of_containers(&state.live(), &params, Criteria::default())?;
     let read = move |stop: &Stop| {
         let now = unix_now();
         let (sink, _) = history.read(&(now - LOOKBACK..=now), stop, |logs| {
@@ -133,27 +145,14 @@ pub(super) async fn advice(state: &WebState, key: &str) -> ApiResult {
         let diagnosis = diagnose(&deployment, &evidence, &installation);
         let missing = SIGNALS.iter().zip(&diagnosis.signals).filter_map(|(signal, coverage)| {
             let SignalCoverage::Missing(why) = coverage else { return None };
-            Some(object! { signal: signal, why: why })
+            Some(MissingSignal { signal, why: why.clone() })
         });
-        let fixes = diagnosis.fixes.iter().map(|fix| {
-            object! { r#where: rules::target_names(fix.target).1, what: &fix.description, paste: &fix.snippet }
+        let fixes = diagnosis.fixes.iter().map(|fix| AdvisedFix {
+            r#where: rules::target_names(fix.target).1,
+            what: fix.description.clone(),
+            paste: fix.snippet.clone(),
         });
-        Ok(to_body(&object! { missing: Vec::from_iter(missing), fixes: Vec::from_iter(fixes) }))
+        Ok(to_body(&Advice { missing: Vec::from_iter(missing), fixes: Vec::from_iter(fixes) }))
     };
     state.reads.run(read).await
-}
-
-/// Advice repeats the command line. Each word is masked together with the one before it, which may name it as a secret.
-fn with_masked_command(mut deployment: Deployment) -> Deployment {
-    let details = deployment
-        .details
-        .iter_mut()
-        .flat_map(|details| details.entry_point.0.iter_mut().chain(&mut details.arguments.0));
-    let mut previous = String::new();
-    for word in details.chain(&mut deployment.command.0) {
-        let masked =
-            mask_text(&format!("{previous} {word}")).get(previous.len() + 1..).unwrap_or("*").to_owned();
-        previous = std::mem::replace(word, masked);
-    }
-    deployment
 }

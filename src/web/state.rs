@@ -8,11 +8,15 @@ use tokio::sync::watch;
 
 use super::archive::Archive;
 use super::host_pipeline::HostPipeline;
-use super::line::Viewers;
+use super::params::{Params, TimeRange};
+use super::problem::Problem;
+use super::protocol::HistoryKind;
 use super::read_queue::ReadQueue;
+use super::recording::Recording;
 use super::rows::RowSet;
+use super::viewers::Viewers;
 use crate::engine::tap::BatchObserver;
-use crate::event::unix_now;
+use crate::event::{Nanos, unix_now};
 use crate::fleet::snapshot::live::{LiveFleet, TICK};
 use crate::fleet::snapshot::scope::{EngineScope, FleetScope};
 use crate::health::HealthState;
@@ -21,6 +25,16 @@ use crate::reading::LogReadError;
 /// Time between two searches for rotated files of the archive.
 const INDEX_INTERVAL: Duration = Duration::from_secs(300);
 
+/// The kind of run that serves the page.
+pub(crate) enum PageHost {
+    /// `mcpp dashboard` on running servers.
+    Command,
+    /// `mcpp run` or `mcpp monitor`.
+    Pipeline(HostPipeline),
+    /// `mcpp dashboard` on files.
+    Files(Arc<Recording>),
+}
+
 /// The state of one server.
 pub(super) struct WebState {
     live: Mutex<LiveFleet>,
@@ -28,48 +42,64 @@ pub(super) struct WebState {
     pub(super) rows: watch::Sender<RowSet>,
     pub(super) viewers: Arc<Viewers>,
     pub(super) reads: ReadQueue,
-    pub(super) pipeline: Option<HostPipeline>,
+    host: PageHost,
 }
 
 impl WebState {
     /// Starts the readers on the current tokio runtime.
-    pub(super) fn start(
-        scope: FleetScope,
-        pipeline: Option<HostPipeline>,
-    ) -> Result<Arc<WebState>, LogReadError> {
+    pub(super) fn start(mut scope: FleetScope, host: PageHost) -> Result<Arc<WebState>, LogReadError> {
+        if let PageHost::Files(_) = host {
+            // The alerts in the data directory are about other servers.
+            scope.data_dir = None;
+        }
+
+        let pipeline = if let PageHost::Pipeline(pipeline) = &host { Some(pipeline) } else { None };
         let viewers = Arc::<Viewers>::default();
-        let has_archive = pipeline.as_ref().is_some_and(|pipeline| pipeline.archive.is_some());
+        let has_archive = pipeline.is_some_and(|pipeline| pipeline.archive.is_some());
         let mut live = LiveFleet::start(scope, |engine| {
             let viewers = viewers.clone();
             (!has_archive).then(|| BatchObserver(Arc::new(move |batch| viewers.offer(engine, batch))))
         })?;
-        let counts = pipeline.as_ref().and_then(|pipeline| pipeline.forwarded.clone());
+        let counts = pipeline.and_then(|pipeline| pipeline.forwarded.clone());
         live.forwarded = counts.map(|counts| (counts, HealthState::default()));
         live.update();
         let rows = watch::Sender::default();
-        Ok(Arc::new(WebState {
-            live: Mutex::new(live),
-            rows,
-            viewers,
-            reads: ReadQueue::default(),
-            pipeline,
-        }))
+        Ok(Arc::new(WebState { live: Mutex::new(live), rows, viewers, reads: ReadQueue::default(), host }))
     }
 
     pub(super) fn live(&self) -> MutexGuard<'_, LiveFleet> {
         self.live.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(super) fn pipeline(&self) -> Option<&HostPipeline> {
+        if let PageHost::Pipeline(pipeline) = &self.host { Some(pipeline) } else { None }
+    }
+
+    pub(super) fn recording(&self) -> Option<&Arc<Recording>> {
+        if let PageHost::Files(recording) = &self.host { Some(recording) } else { None }
+    }
+
+    /// The period of a request. See [`Params::range`]; of files, the default is all.
+    pub(super) fn range(&self, params: &Params, ahead: Nanos) -> Result<TimeRange, Problem> {
+        match self.recording() {
+            Some(recording) => {
+                params.range_of_files(recording.times().map_or(0, |(_, last)| last), recording.period)
+            }
+            None => params.range(ahead),
+        }
+    }
+
     pub(super) fn archive(&self) -> Option<&Arc<Archive>> {
-        self.pipeline.as_ref()?.archive.as_ref()
+        self.pipeline()?.archive.as_ref()
     }
 
     /// The source of earlier lines, as the page names it.
-    pub(super) fn history_kind(&self) -> &'static str {
+    pub(super) fn history_kind(&self) -> HistoryKind {
         match self.archive() {
-            Some(_) => "archive",
-            None if self.live().scope.engines.iter().all(EngineScope::omits_logs) => "none",
-            None => "containers",
+            Some(_) => HistoryKind::Archive,
+            None if self.recording().is_some() => HistoryKind::Files,
+            None if self.live().scope.engines.iter().all(EngineScope::omits_logs) => HistoryKind::None,
+            None => HistoryKind::Containers,
         }
     }
 
@@ -78,7 +108,8 @@ impl WebState {
         let mut live = self.live();
         live.update();
         if self.rows.receiver_count() > 0 {
-            live.fleet.notes.extend(self.pipeline.iter().flat_map(HostPipeline::problems));
+            live.fleet.notes.extend(self.pipeline().into_iter().flat_map(HostPipeline::faults));
+            live.fleet.notes.extend(self.pipeline().and_then(HostPipeline::backlog));
             self.rows.send_replace(RowSet::new(&live));
         }
     }

@@ -13,17 +13,17 @@ use hyper::header::HeaderValue;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::criteria::Criteria;
 use super::filter::LineFilter;
-use super::line::LineViewer;
 use super::params::Params;
 use super::problem::{Problem, to_body};
+use super::protocol::{FleetEvent, Skipped};
 use super::rows::RowSet;
-use super::search::Search;
 use super::state::WebState;
+use super::viewers::LineViewer;
 use crate::analyze::report::Timestamp;
 use crate::event::unix_now;
 use crate::net::http_server::{ServerResponse, response};
-use crate::text::json_yaml::object;
 
 /// With the queues' limit, this bounds the memory for stalled browsers.
 const MAX_STREAMS: usize = 64;
@@ -49,11 +49,7 @@ pub(super) fn open(state: &WebState, params: &Params) -> Result<ServerResponse, 
         let live = state.live();
         let lag = live.engines.iter().map(|engine| engine.watch.state().clock_offset).fold(0, i64::min);
         stream.viewer = Some(state.viewers.attach(LineViewer {
-            filter: LineFilter::new(
-                &live,
-                params,
-                Search::parse(params.get("q").unwrap_or_default())?.for_lines()?,
-            )?,
+            filter: LineFilter::new(&live, params, Criteria::for_lines(params)?)?,
             after: after.saturating_add(lag),
             has_archive: state.archive().is_some(),
             queue: Mutex::default(),
@@ -100,15 +96,18 @@ impl EventStream {
 
     fn write_rows(&mut self, out: &mut Vec<u8>) {
         let new = self.rows.borrow_and_update().clone();
+        let Some(summary) = new.summary.clone() else { return };
         let old = std::mem::replace(&mut self.sent, new.clone());
         let known: HashMap<_, _> = old.rows.iter().map(|(key, row)| (key, row.get())).collect();
         let changed = new.rows.iter().filter(|(key, row)| known.get(key) != Some(&row.get()));
-        let changed = Vec::from_iter(changed.map(|(_, row)| row));
+        let changed = Vec::from_iter(changed.map(|(_, row)| row.clone()));
         let [before, order] = [&old, &new].map(|set| Vec::from_iter(set.rows.iter().map(|(key, _)| key)));
         let order = Some(order).filter(|order| *order != before || self.sent_at.is_none());
         let is_due = self.sent_at.is_none_or(|time| time.elapsed() >= HEARTBEAT);
-        if is_due || order.is_some() || !changed.is_empty() || new.summary != old.summary {
-            let event = object! { now: Timestamp(new.now), rows: changed, order: order, #[serde(flatten)] summary: &new.summary };
+        if is_due || order.is_some() || !changed.is_empty() || to_body(&new.summary) != to_body(&old.summary)
+        {
+            let order = order.map(|keys| keys.into_iter().cloned().collect());
+            let event = FleetEvent { now: Timestamp(new.now), rows: changed, order, summary };
             write_event("fleet", &[&to_body(&event)], out);
             self.sent_at = Some(Instant::now());
         }
@@ -122,7 +121,7 @@ impl EventStream {
             write_event("lines", &[b"[", lines, b"]"], out);
         }
         if let Some((from, to)) = queue.dropped_times.0 {
-            let event = object! { count: queue.dropped, from: Timestamp(from), to: Timestamp(to) };
+            let event = Skipped { count: queue.dropped, from: Timestamp(from), to: Timestamp(to) };
             write_event("skipped", &[&to_body(&event)], out);
         }
     }

@@ -110,4 +110,5 @@ mod tuning;
 mod updates;
 mod watch;
 mod web;
+mod web_files;
 mod wrap;

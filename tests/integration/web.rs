@@ -5,7 +5,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use crate::harness::services::{docker, podman, unique};
-use crate::harness::web::{Dashboard, run_in_browser};
+use crate::harness::web::{Dashboard, cursor, run_in_browser};
 use crate::harness::{append, mcpp, scrape, test_dir, wait_until, write_file};
 
 #[test]
@@ -36,10 +36,6 @@ fn run(dir: &Path, source: Value, mut web: Value) -> Dashboard {
 
 fn file_source() -> Value {
     json!({ "file": { "paths": ["in.log"], "deployment": "remote" } })
-}
-
-fn cursor(line: &Value) -> String {
-    format!("{}_{}", line["time"].as_str().unwrap(), line["id"].as_str().unwrap())
 }
 
 fn live_lines(events: impl Iterator<Item = Value>) -> impl Iterator<Item = Value> {
@@ -128,7 +124,7 @@ fn the_pipelines_own_masks_apply_to_every_answer_before_the_search() {
     let (engine, name) = (docker(), unique("masked"));
     let script = "while :; do echo 'ERROR CUST-4711 has password=hunter22'; sleep 1; done";
     let builder = engine.shell(&name, "").env("SCRIPT", script).option("--stop-timeout=0");
-    let _server = builder.command(["sh", "-c", "eval \"$SCRIPT\"", "--token", "hunter22"]).start();
+    let _server = builder.command(["sh", "-c", "eval \"$SCRIPT\"", "-p", "hunter22"]).start();
     for web in [json!({}), json!({ "history": "archive" })] {
         let dir = test_dir();
         let page = run(
@@ -255,4 +251,29 @@ fn a_line_of_another_archive_keeps_its_number() {
         .assert_code(0);
     let line: Value = serde_json::from_slice(&std::fs::read(dir.path().join("out")).unwrap()).unwrap();
     assert_eq!([&line["record.mcpp_seq"], &line["mcpp_seq"]], [7, 1]);
+}
+
+#[test]
+#[ignore = "needs curl"]
+fn archived_lines_look_like_live_ones_and_are_found_as_their_server_has_logged_them() {
+    const RANGE: &str = "since=2026-01-01&until=2026-02-01";
+    let lines = [
+        r#"10.0.0.7 - - [27/Jan/2026:16:47:00 +0000] "GET /a?b=1 HTTP/1.1" 200 12 "-" "curl/8""#,
+        r#"{"time":"2026-01-27T16:47:01Z","level":"info","msg":"received request","id":7}"#,
+        "2026-01-27 16:47:02,120 - shop.db - WARNING - connect() failed",
+        "2026-01-27T16:47:03Z INFO Calling tool push with arguments: {}",
+        "2026-01-27T16:47:04Z ERROR Error calling tool 'push'",
+        "2026-01-27T16:47:04Z INFO Tool 'push' failed after 66ms: no key",
+    ];
+    let dir = test_dir();
+    let page = run(dir.path(), file_source(), json!({ "history": "archive" }));
+    let events = page.stream("after=1m");
+    append(dir.path().join("in.log"), lines.join("\n") + "\n");
+
+    let live = Vec::from_iter(live_lines(events).take(lines.len()).map(|line| line["text"].clone()));
+    wait_until("the archive", || page.texts(RANGE).len() >= lines.len());
+    assert_eq!(live[..], page.texts(RANGE)[..lines.len()]);
+    for (line, shown) in lines.iter().zip(live) {
+        assert_eq!(json!(page.texts(&format!("{RANGE}&q={line}"))), json!([shown]), "{line}");
+    }
 }

@@ -2,7 +2,7 @@
 
 import { button, byId, type Child, el, fill } from "../shared/dom";
 import { problemOf, send, serverPath } from "./api";
-import type { Row, Session } from "./protocol";
+import type { ChangeResult, Reason, Row, Session } from "./protocol";
 import { loading, problemBox, toast, withAttributes, withId } from "./widgets";
 
 const DURATIONS = { "1h": "1 hour", "4h": "4 hours", "24h": "1 day", "7d": "7 days" };
@@ -14,7 +14,8 @@ function confirmChange(verb: string, target: string, detail: Child, change: () =
     confirm.disabled = true;
     status.replaceChildren(loading("Waiting for mcpp…"));
     try {
-      toast((await (await change()).json()).done);
+      const { done }: ChangeResult = await (await change()).json();
+      toast(done);
       if (status.isConnected) dialog.close();
     } catch (error) {
       confirm.disabled = false;
@@ -33,19 +34,22 @@ function confirmChange(verb: string, target: string, detail: Child, change: () =
   dialog.showModal();
 }
 
-const action = (verb: string, { key }: Row, run: () => void) =>
-  withAttributes(button(verb, run), { "aria-label": `${verb} ${key}` });
+const action = (verb: string, name: string, run: () => void) =>
+  withAttributes(button(verb, run), { "aria-label": `${verb} ${name}` });
 
-export function silenceButton(row: Row, { allow }: Session): Child {
+/** Silences one of a row's reasons, or without one its worst problem. */
+export function silenceButton(row: Row, { allow }: Session, reason?: Reason): Child {
   if (!allow.includes("silence")) return undefined;
-  const { key: server, silence_target: target } = row;
-  if (row.silenced_until) {
-    const end = () => send("DELETE", "silences", { server });
-    return action("Unsilence", row, () => confirmChange("Unsilence", target, "Notifications are sent again.", end));
+  const { silence_target: target, silenced_until } = reason ?? row;
+  const name = reason ? target : row.key;
+  const subject = { server: row.key, target: reason?.silence_target };
+  if (silenced_until) {
+    const end = () => send("DELETE", "silences", subject);
+    return action("Unsilence", name, () => confirmChange("Unsilence", target, "Notifications are sent again.", end));
   }
-  return action("Silence", row, () => {
+  return action("Silence", name, () => {
     const duration = el("select", "", ...Object.entries(DURATIONS).map(([value, name]) => new Option(name, value)));
-    const start = () => send("POST", "silences", { server, duration: duration.value });
+    const start = () => send("POST", "silences", { ...subject, duration: duration.value });
     confirmChange("Silence", target, el("label", "", "Send no notifications for ", duration), start);
   });
 }
@@ -54,7 +58,7 @@ export function containerButtons(row: Row, { allow }: Session): HTMLElement[] {
   if (!allow.includes("restart") || !row.can_restart) return [];
   return (row.is_running ? ["Restart", "Stop"] : ["Restart"]).map((verb) => {
     const change = () => send("POST", `${serverPath(row.key)}/${verb.toLowerCase()}`);
-    return action(verb, row, () =>
+    return action(verb, row.key, () =>
       confirmChange(verb, row.key, "Its open calls fail, and its clients lose their sessions.", change),
     );
   });

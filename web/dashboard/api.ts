@@ -28,17 +28,39 @@ export function encode(query: Query): string {
   return String(parts).replace(/%(3A|40|2F)/g, decodeURIComponent);
 }
 
+export const SIGN_IN_EXPIRED: Problem = {
+  error: "your sign-in at the proxy has expired",
+  help: "reload the page to sign in again",
+};
+/** Whether a proxy has signed the user in, who then has no token. */
+let hasProxyUser = false;
+
+export function setProxyUser(user?: string): void {
+  hasProxyUser = !!user;
+}
+
+/** The page's own path may lack its last slash. */
+export function address(path: string, query: Query): string {
+  const text = encode(query);
+  return `${location.origin}${location.pathname.replace(/\/([^/]*\.html)?$/, "")}/api/${path}${text && `?${text}`}`;
+}
+
 /** Returns a successful response. A missing session also raises the window's event `unauthorized`. */
 export async function request(path: string, query: Query, init: RequestInit): Promise<Response> {
-  const text = encode(query);
-  const response = await fetch(`api/${path}${text && `?${text}`}`, { cache: "no-store", ...init }).catch(() => {
+  const response = await fetch(address(path, query), { cache: "no-store", redirect: "manual", ...init }).catch(() => {
     throw new ApiError(0, { error: "cannot reach mcpp", help: "check that it runs, and your connection to it" });
   });
-  if (response.ok) return response;
+  const { ok, status, headers } = response;
+  if (ok && !headers.get("content-type")?.includes("html")) return response;
+
+  // mcpp neither redirects nor sends a page here, and each of its refusals has a remedy.
   const body = await response.json().catch(() => undefined);
-  if (response.status === 401 && path !== "login") dispatchEvent(new Event("unauthorized"));
-  const fallback = { error: `the request failed with status ${response.status}`, help: "check mcpp and its proxy" };
-  throw new ApiError(response.status, typeof body?.error === "string" ? body : fallback);
+  const isProxyRefusal = (status === 401 && hasProxyUser) || ([401, 403].includes(status) && !body?.help);
+  if (ok || response.type === "opaqueredirect" || isProxyRefusal) throw new ApiError(status, SIGN_IN_EXPIRED);
+  if (status === 401 && path !== "login") dispatchEvent(new Event("unauthorized"));
+
+  const fallback = { error: `the request failed with status ${status}`, help: "check mcpp and its proxy" };
+  throw new ApiError(status, typeof body?.error === "string" ? body : fallback);
 }
 
 export async function get<T>(path: string, query: Query, signal: AbortSignal): Promise<T> {

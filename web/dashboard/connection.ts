@@ -1,9 +1,9 @@
 // Shows whether the page is current. Without messages it greys out, so that old rows cannot pass for healthy ones.
 
-import { byId, el } from "../shared/dom";
+import { button, byId, el } from "../shared/dom";
 import { zone } from "../shared/zone";
-import type { ApiError } from "./api";
-import { clockTime, iso, now } from "./clock";
+import { type ApiError, SIGN_IN_EXPIRED } from "./api";
+import { clockTime, iso, realNow } from "./clock";
 import { update } from "./refresh";
 
 export const STALE_MS = 10_000;
@@ -16,9 +16,16 @@ let timer: number | undefined;
 function show(state: "live" | "connecting" | "disconnected"): void {
   const time = lastMessage === undefined ? "" : clockTime(iso(lastMessage));
   if (document.body.dataset.connection !== state) document.body.dataset.connection = state;
-  update(byId("connection"), el("b", "", state), ` ${time} ${zone}`);
+  const isOnFiles = state === "live" && document.body.dataset.history === "files";
+  update(byId("connection"), el("b", "", isOnFiles ? "files" : state), isOnFiles ? ` ${zone}` : ` ${time} ${zone}`);
   byId("offline").hidden = state !== "disconnected";
   if (state !== "disconnected") return;
+  if (failure?.problem === SIGN_IN_EXPIRED) {
+    const reload = button("Sign in again", () => location.reload());
+    update(byId("offline"), "Your sign-in at the proxy has expired, so this page is out of date. ", reload);
+    return;
+  }
+
   const since = time ? ` since ${time}, so this page is out of date` : "";
   const cause = failure?.status
     ? `Last response: ${failure.message}`
@@ -34,16 +41,16 @@ function expectMessage(within: number): void {
 export function watchForStaleness(isExpected: boolean): void {
   clearTimeout(timer);
   show("connecting");
-  if (isExpected) expectMessage(Math.max(GRACE_MS, (lastMessage ?? now()) + STALE_MS - now()));
+  if (isExpected) expectMessage(Math.max(GRACE_MS, (lastMessage ?? realNow()) + STALE_MS - realNow()));
 }
 
 export function showConnected(): void {
-  [lastMessage, failure] = [now(), undefined];
+  [lastMessage, failure] = [realNow(), undefined];
   expectMessage(STALE_MS);
   show("live");
 }
 
 export function showFailure(error?: ApiError): void {
   failure = error;
-  show(byId("offline").hidden ? "connecting" : "disconnected");
+  show(byId("offline").hidden && error?.problem !== SIGN_IN_EXPIRED ? "connecting" : "disconnected");
 }

@@ -4,12 +4,14 @@ import { byId, fill } from "../shared/dom";
 import * as format from "../shared/format";
 import { clockTime, iso, now } from "./clock";
 import { watchFleet } from "./fleet";
-import type { Period } from "./protocol";
+import type { Session } from "./protocol";
 import { update } from "./refresh";
-import { go, goToPeriod, hrefWithFilters, periodOf, resolve, type View } from "./view";
+import type { Period } from "./requests";
+import { ALL_TIME, go, goToPeriod, hrefWithFilters, periodOf, resolve, type View } from "./view";
 import { withAttributes } from "./widgets";
 
 const PRESETS = new Map([
+  [ALL_TIME, "All records"],
   ["15m", "Last 15 minutes"],
   ["1h", "Last hour"],
   ["6h", "Last 6 hours"],
@@ -21,9 +23,9 @@ const PRESETS = new Map([
 
 export const presetName = ({ since, until }: Period) => (until ? undefined : PRESETS.get(since));
 
-function showRange(view: View): void {
+function showRange(view: View, { files }: Session): void {
   const period = periodOf(view);
-  const anchor = view.since || view.until ? undefined : (view.at ?? view.line);
+  const anchor = view.since || view.until || files ? undefined : (view.at ?? view.line);
   const implied =
     anchor &&
     Object.assign(new Option(`Around ${clockTime(iso(resolve(anchor)), false)}`, "around"), { disabled: true });
@@ -31,7 +33,7 @@ function showRange(view: View): void {
   const [fromInput, toInput] = [byId<HTMLInputElement>("from"), byId<HTMLInputElement>("to")];
   update(
     preset,
-    ...[...PRESETS].map(([value, name]) => new Option(name, value)),
+    ...[...PRESETS].slice(files ? 0 : 1).map(([value, name]) => new Option(name, value)),
     new Option("From – to", "custom"),
     implied,
   );
@@ -41,13 +43,15 @@ function showRange(view: View): void {
     if (preset.value === "custom") byId("range").hidden = false;
     else goToPeriod(preset.value);
   };
-  fromInput.value = format.boundary(resolve(period.since));
+  const start = period.since === ALL_TIME ? now() - format.HOUR : resolve(period.since);
+  fromInput.value = format.boundary(start);
+  toInput.placeholder = files ? "end" : "now";
   toInput.value = period.until ? format.boundary(resolve(period.until)) : "";
   fill("range-error");
   byId("range").hidden = preset.value !== "custom";
   byId("range").onsubmit = (event) => {
     event.preventDefault();
-    const from = format.parseTime(fromInput.value, resolve(period.since), NaN);
+    const from = format.parseTime(fromInput.value, start, NaN);
     const to = format.parseTime(toInput.value, period.until ? resolve(period.until) : now(), now());
     if (from < to) goToPeriod(iso(from), toInput.value.trim() && iso(to));
     else if (from >= to) fill("range-error", "The range must start before it ends.");
@@ -55,13 +59,13 @@ function showRange(view: View): void {
   };
 }
 
-export function showFilters(view: View, signal: AbortSignal): void {
+export function showFilters(view: View, session: Session, signal: AbortSignal): void {
   withAttributes(byId("to-overview"), { href: hrefWithFilters({}), "aria-current": view.view ? "false" : "page" });
   withAttributes(byId("to-logs"), {
     href: hrefWithFilters({ view: "logs" }),
     "aria-current": view.view === "logs" ? "page" : "false",
   });
-  showRange(view);
+  showRange(view, session);
   for (const by of ["team", "host"] as const) {
     const select = byId<HTMLSelectElement>(by);
     const chosen = view[by] ?? "";

@@ -1,7 +1,8 @@
 // The fleet, as of the stream's latest event.
 
 import { setClock } from "./clock";
-import type { FleetEvent, Key, Line, Row } from "./protocol";
+import type { FleetEvent, Line, Row } from "./protocol";
+import type { Key } from "./requests";
 import type { View } from "./view";
 
 /** Has all rows, worst first. */

@@ -2,7 +2,9 @@
 
 import { button, byId, el, fill } from "../shared/dom";
 import { setZone } from "../shared/zone";
-import { get, hasStatus, problemOf, send } from "./api";
+import { get, hasStatus, problemOf, send, setProxyUser } from "./api";
+import { stopClock } from "./clock";
+import { showFiles } from "./files";
 import { showFilters } from "./filters";
 import { isInScope, knownFleet, watchFleet } from "./fleet";
 import { showLogs } from "./logs";
@@ -13,7 +15,7 @@ import { update } from "./refresh";
 import { clearReport } from "./report";
 import { showServer } from "./server";
 import { enableStream } from "./stream";
-import { currentView } from "./view";
+import { currentView, fitToFiles } from "./view";
 import { toast } from "./widgets";
 
 const SCREENS = { overview: showOverview, server: showServer, logs: showLogs };
@@ -40,6 +42,7 @@ function reveal(screen: string, server = ""): void {
 }
 
 function showLogin(): void {
+  if (session) fill("login-error", "your session has expired; sign in again");
   session = undefined;
   visit.abort();
   enableStream(false);
@@ -84,7 +87,7 @@ async function showScreen(session: Session, signal: AbortSignal): Promise<void> 
   const view = currentView();
   const screen = view.view ?? "overview";
   reveal(screen, screen === "server" ? view.server?.[0] : "");
-  showFilters(view, signal);
+  showFilters(view, session, signal);
   watchFleet(signal, ({ notes, rows }) => {
     // The overview has these as rows.
     const lost = screen === "overview" ? [] : rows.filter((row) => row.state === "LOST" && isInScope(row, view));
@@ -94,7 +97,8 @@ async function showScreen(session: Session, signal: AbortSignal): Promise<void> 
     ];
     update(byId("notes"), ...all.map((note) => el("p", "notice", note)));
   });
-  SCREENS[screen](view, session, signal);
+  const show = session.files && screen !== "logs" ? showFiles : SCREENS[screen];
+  show(view, session, signal);
 }
 
 async function route(token = takeToken()): Promise<void> {
@@ -112,6 +116,10 @@ async function route(token = takeToken()): Promise<void> {
       throw error;
     });
     reveal("start");
+    document.body.dataset.history = session.history;
+    setProxyUser(session.user);
+    stopClock(session.files?.last);
+    if (session.files) fitToFiles();
     fill("account", session.user ? `Signed in as ${session.user}` : button("Sign out", signOut));
     enableStream(true);
     showScreen(session, signal);

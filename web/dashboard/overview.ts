@@ -5,9 +5,10 @@ import * as format from "../shared/format";
 import { silenceButton } from "./actions";
 import { clockTime, findingText, withLocalTimes } from "./clock";
 import { type Fleet, isInScope, nameOf, watchFleet } from "./fleet";
-import type { Key, Reason, Row, Session } from "./protocol";
+import type { Reason, Row, Session } from "./protocol";
 import { arrange, update } from "./refresh";
 import { showReport } from "./report";
+import type { Key } from "./requests";
 import { hrefWithFilters, type View } from "./view";
 import { link, prose, stateBadge, TONE_CLASSES, withAttributes } from "./widgets";
 
@@ -16,7 +17,8 @@ let isUnfolded = false;
 
 const isQuiet = (row: Row) => row.reasons.length === 0 && (row.tone === "ok" || row.tone === "idle");
 export const alertBadge = ({ alert }: Reason) => alert && badge(alert === "firing" ? "bad" : "idle", `alert ${alert}`);
-export const silenceNote = (row: Row) => row.silenced_until && `silenced until ${clockTime(row.silenced_until, false)}`;
+export const silenceNote = (row: Row | Reason) =>
+  row.silenced_until && `silenced until ${clockTime(row.silenced_until, false)}`;
 
 function showSummary({ counts, is_loading }: Fleet, view: View): void {
   const states: [count: number, name: string, className: string][] = [
@@ -64,6 +66,8 @@ function cells(row: Row, session: Session): Child[] {
   const usage = isQuiet(row) ? [row.cpu && `CPU ${row.cpu}`, row.memory && `memory ${row.memory}`] : [];
   const remark = [row.remark, silenceNote(row), ...usage].filter(Boolean).join(" · ");
   const failures = !!row.failures && el("small", "bad", ` ${format.count(row.failures)} failed`);
+  // While an alert still notifies, the row offers to silence that one too.
+  const unsilenced = row.reasons.find((reason) => row.silenced_until && reason.alert === "firing");
   const log = link(hrefWithFilters({ view: isQuiet(row) ? "logs" : "server", server }), "button", "Log");
   return [
     stateBadge(row),
@@ -84,7 +88,7 @@ function cells(row: Row, session: Session): Child[] {
         row.tone === "warning" ||
         row.reasons.some(({ alert }) => alert) ||
         !!row.silenced_until) &&
-        silenceButton(row, session),
+        silenceButton(row, session, unsilenced),
       row.is_server && withAttributes(log, { "aria-label": `Log of ${row.key}` }),
     ),
   ];

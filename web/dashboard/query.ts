@@ -6,8 +6,8 @@ import * as format from "../shared/format";
 import { zone } from "../shared/zone";
 import { get } from "./api";
 import { poll } from "./polling";
-import type { Table } from "./protocol";
-import { periodOf, scopeOf, type View } from "./view";
+import type { Session, Table } from "./protocol";
+import { periodOf, selectionOf, type View } from "./view";
 import { coverageNotes, link, loading, problemBox, table } from "./widgets";
 
 const MAX_CELL_LENGTH = 2000;
@@ -21,8 +21,8 @@ function save(name: string, text: string): void {
   setTimeout(() => URL.revokeObjectURL(url), format.MINUTE);
 }
 
-export function showQuery(view: View, signal: AbortSignal): void {
-  const query = { ...scopeOf(view), ...periodOf(view), q: view.q, zone };
+export function showQuery(view: View, { files }: Session, signal: AbortSignal): void {
+  const query = { ...selectionOf(view), ...periodOf(view), zone };
   const status = el("div", "", loading("Reading the logs… A shorter range is faster."));
   fill("table", status);
   poll(status, signal, async () => {
@@ -32,7 +32,7 @@ export function showQuery(view: View, signal: AbortSignal): void {
       status.replaceChildren(loading("Preparing the download…"));
       try {
         // The file covers the same period as the table, also if the range has no end.
-        const file = await get<Table>("query", { ...query, since, until, format: type }, signal);
+        const file = await get<Table>("query", { ...query, ...(!files && { since, until }), format: type }, signal);
         save(`mcpp-query.${type}`, file.text ?? "");
         status.replaceChildren(
           file.is_cut ? el("p", "notice", "The file lacks rows. Run mcpp query for all of them.") : "",
@@ -44,7 +44,10 @@ export function showQuery(view: View, signal: AbortSignal): void {
         status.replaceChildren(problemBox(error));
       }
     };
-    const head = heading(format.plural(rows.length, "row"), format.range({ from: millis(since), to: millis(until) }));
+    const head = heading(
+      format.plural(rows.length, "row"),
+      files ? "" : format.range({ from: millis(since), to: millis(until) }),
+    );
     head.append(
       el(
         "div",

@@ -1,7 +1,7 @@
 // The report for the range. Every range is read by mcpp, so the figures are those of `mcpp analyze`.
 
 import { onCanvasChange, showCharts } from "../shared/charts";
-import { type Analysis, type Group, millis, type Report, toAnalysis } from "../shared/data";
+import { type Analysis, type Group, millis, type Report, type Tool, toAnalysis } from "../shared/data";
 import { byId, el, empty, fill, heading } from "../shared/dom";
 import { callCoverage, facts, warnings } from "../shared/extent";
 import * as format from "../shared/format";
@@ -15,20 +15,48 @@ import { presetName } from "./filters";
 import { poll } from "./polling";
 import type { Coverage, RangeReport, Session } from "./protocol";
 import { hasSelection, keepingState } from "./refresh";
-import { go, goToRange, hrefWithFilters, periodOf, scopeOf, type View } from "./view";
+import { ALL_TIME, currentView, go, goToRange, href, hrefWithFilters, periodOf, scopeOf, type View } from "./view";
 import { coverageNotes, link, loading, NO_ARCHIVE, NO_HISTORY, prose, table, withAttributes } from "./widgets";
 
 const MIN_REFRESH_MS = 2000;
+const MAX_DEPLOYMENTS = 200;
 let order = DEFAULT_ORDER;
 
 export function clearReport(): void {
   for (const part of [byId("extent"), ...byId("report").children]) part.replaceChildren();
 }
 
-/** Opens the log at the group's latest error. */
+/** Opens the group's errors. */
 function logLink(group: Group): HTMLElement {
-  const target = hrefWithFilters({ view: "logs", server: [group.server], at: group.last });
+  const { server, pattern: error, tool, frame } = group;
+  const target = href({ ...linesOf(server), error, tool, frame });
   return withAttributes(link(target, "button", "Log"), { "aria-label": `Log of ${format.subject(group)}` });
+}
+
+/** The log of one of the report's servers, for the report's range and scope. */
+function linesOf(server: string): View {
+  const view = currentView();
+  return { view: "logs", ...scopeOf(view), server: view.server ?? [server], ...periodOf(view) };
+}
+
+function toolHref({ server, tool }: Tool): string {
+  const unnamed = "(tool.call or exists(tool.error)) and not exists(tool.name)";
+  const condition = tool === undefined ? unnamed : `tool.name == "${tool.replace(/["\\]/g, "\\$&")}"`;
+  return href({ ...linesOf(server), where: [condition] });
+}
+
+/** Files have no rows of the present, which would lead to their servers. */
+function showDeployments({ deployments }: Report): void {
+  const rows = deployments
+    .slice(0, MAX_DEPLOYMENTS)
+    .map(({ deployment, records, calls, errors }) => [
+      link(hrefWithFilters({ view: "server", server: [deployment] }), "", deployment),
+      ...[records, calls, errors].map(format.count),
+    ]);
+  const note =
+    deployments.length > rows.length ? `The first ${rows.length} of ${format.count(deployments.length)}.` : "";
+  const titles = ["Server", "Records", "Calls", "Failed"];
+  fill("deployments", heading("Servers", note), table("Servers", titles, ["name", "number", "number", "number"], rows));
 }
 
 function showClients({ clients = [] }: Report): void {
@@ -48,17 +76,23 @@ function draw(analysis: Analysis, coverage: Coverage, view: View, session: Sessi
   const { report, period, step } = analysis;
   const matches = search(select(analysis, {}), "");
   const drawTools = () =>
-    showTools(matches, matches.groups, order, (chosen) => {
-      order = chosen;
-      drawTools();
-    });
+    showTools(
+      matches,
+      matches.groups,
+      order,
+      (chosen) => {
+        order = chosen;
+        drawTools();
+      },
+      toolHref,
+    );
   clearReport();
   // An empty section is hidden, and has no width for the charts to fit.
   fill("charts", heading("Over time"));
   fill("report-warnings", ...warnings(analysis), ...coverageNotes(coverage));
   fill(
     "report-remarks",
-    report.records > 0 && callCoverage(analysis),
+    report.records > 0 && view.view !== "server" && callCoverage(analysis),
     session.history === "containers" && el("p", "coverage", ...prose(NO_ARCHIVE)),
   );
   showComparison(matches);
@@ -70,12 +104,18 @@ function draw(analysis: Analysis, coverage: Coverage, view: View, session: Sessi
   const covered = report.first && report.last && format.range({ from: millis(report.first), to: millis(report.last) });
   fill("extent", facts(analysis, covered ?? "no times"));
   // The charts continue after the last record, so that a server that fell silent shows.
-  const end = Math.ceil(Math.min(millis(coverage.until), now()) / step) * step;
+  const end = session.files ? 0 : Math.ceil(Math.min(millis(coverage.until), now()) / step) * step;
   showCharts({ ...matches, visible: period && { from: period.from, to: Math.max(period.to, end) } }, goToRange);
   drawTools();
   showErrors(matches, logLink);
   showEvents(matches);
-  if (view.view === "server") showClients(report);
+  if (view.view === "server") {
+    showClients(report);
+    // The charts and the log say the same.
+    for (const id of ["tools", "errors", "events"]) if (byId(id).querySelector(":scope > .empty")) fill(id);
+  } else if (session.files) {
+    showDeployments(report);
+  }
 }
 
 export function showReport(view: View, session: Session, signal: AbortSignal): void {
@@ -83,7 +123,7 @@ export function showReport(view: View, session: Session, signal: AbortSignal): v
   const period = periodOf(view);
   fill("report-range", presetName(period) ?? "Selected range");
   toggle.checked = !!view.compare;
-  toggle.disabled = session.history === "none";
+  toggle.disabled = session.history === "none" || period.since === ALL_TIME;
   toggle.onchange = () => go({ compare: toggle.checked });
   if (session.history === "none") {
     fill("report-status", el("section", "", el("p", "empty", "Charts need a history. ", ...prose(NO_HISTORY))));
@@ -109,6 +149,8 @@ export function showReport(view: View, session: Session, signal: AbortSignal): v
     shown = response;
     redraw();
     root.setAttribute("aria-busy", "false");
-    return period.until ? undefined : Math.max(MIN_REFRESH_MS, millis(shown.coverage.until) + shown.refresh_ms - now());
+    return period.until || session.files
+      ? undefined
+      : Math.max(MIN_REFRESH_MS, millis(shown.coverage.until) + shown.refresh_ms - now());
   });
 }

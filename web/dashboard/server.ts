@@ -9,9 +9,10 @@ import { watchFleet } from "./fleet";
 import { showLog } from "./log/panel";
 import { alertBadge, silenceNote } from "./overview";
 import { poll } from "./polling";
-import type { Advice, Key, Reason, Row, Server, Session } from "./protocol";
+import type { Advice, HistoryKind, Reason, Row, Server, Session } from "./protocol";
 import { update } from "./refresh";
 import { showReport } from "./report";
+import type { Key } from "./requests";
 import { showUsage } from "./usage";
 import { hrefWithFilters, including, periodOf, resolve, type View } from "./view";
 import {
@@ -29,9 +30,22 @@ import {
 
 const REFRESH_MS = 5000;
 
-function finding(reason: Reason): HTMLElement {
-  const text = el("p", "", el("b", "", findingText(reason.text)), " ", alertBadge(reason));
-  return el("div", "finding", stateBadge(reason), el("div", "", text, reason.cause && preformatted(reason.cause)));
+/** The report has these facts, for its range. */
+const REPORTED_FACTS = ["Calls", "Client"];
+
+/** The title has the button for a single reason. */
+function finding(reason: Reason, row: Row, session: Session): HTMLElement {
+  const isSingle = row.reasons.length === 1;
+  const note = !isSingle && el("span", "faint", " ", silenceNote(reason));
+  const text = el("p", "", el("b", "", findingText(reason.text)), " ", alertBadge(reason), note);
+  const body = el("div", "", text, reason.cause && preformatted(reason.cause));
+  return el(
+    "div",
+    "finding",
+    stateBadge(reason),
+    body,
+    el("div", "actions", !isSingle && silenceButton(row, session, reason)),
+  );
 }
 
 function showRow(row: Row, view: View, session: Session): void {
@@ -40,24 +54,24 @@ function showRow(row: Row, view: View, session: Session): void {
     row.team && `team ${row.team}`,
     row.host && `host ${row.host}`,
     row.remark && withLocalTimes(row.remark),
-    silenceNote(row),
+    row.reasons.length < 2 && silenceNote(row),
   ];
   update(
     byId("server-title"),
     el("h1", "", row.name),
     stateBadge(row),
     el("p", "faint", remarks.filter(Boolean).join(" · ")),
-    el("div", "actions", silenceButton(row, session), ...containerButtons(row, session)),
+    el("div", "actions", row.reasons.length < 2 && silenceButton(row, session), ...containerButtons(row, session)),
   );
   const past =
     view.at &&
     row.reasons.length === 0 &&
     empty(`No findings now. The log below is from around ${clockTime(view.at)}.`);
-  update(byId("findings"), ...row.reasons.map(finding), past);
+  update(byId("findings"), ...row.reasons.map((reason) => finding(reason, row, session)), past);
 }
 
 function showUnlisted(key: Key, session: Session): void {
-  const history = {
+  const history: Partial<Record<HistoryKind, string>> = {
     archive: "Its log and report below are from the archive.",
     containers: NO_ARCHIVE,
     none: NO_HISTORY,
@@ -69,12 +83,16 @@ function showUnlisted(key: Key, session: Session): void {
       "p",
       "empty",
       "No server has this name now; it may have been removed, or its host is unreachable. ",
-      ...prose(history[session.history]),
+      ...prose(history[session.history] ?? ""),
     ),
   );
 }
 
-function showDetails({ tools = [], open_calls = [], replicas = [], facts = [] }: Partial<Server>): void {
+function showDetails(
+  { tools = [], open_calls = [], replicas = [], facts = [] }: Partial<Server>,
+  session: Session,
+): void {
+  const hasReport = session.history !== "none";
   const section = (id: string, title: string, rows: unknown[], content: Child) =>
     update(byId(id), ...(rows.length > 0 ? [heading(title), content] : []));
   const toolRows = tools.map((tool) => [
@@ -87,7 +105,12 @@ function showDetails({ tools = [], open_calls = [], replicas = [], facts = [] }:
   ]);
   const titles = ["Tool", "Calls", "Failed", "p50", "p95", "Last error"];
   const classes = ["name", "number", "number", "number", "number", "wide"];
-  section("recent-tools", "Tools in the last 15 minutes", tools, table("Recent tools", titles, classes, toolRows));
+  section(
+    "recent-tools",
+    "Tools in the last 15 minutes",
+    hasReport ? [] : tools,
+    table("Recent tools", titles, classes, toolRows),
+  );
   const callRows = open_calls.map(({ tool, count, oldest }) => [
     tool,
     format.count(count),
@@ -103,7 +126,8 @@ function showDetails({ tools = [], open_calls = [], replicas = [], facts = [] }:
     el("li", "", key ? link(hrefWithFilters({ view: "server", server: [key] }), "", text) : text),
   );
   section("replicas", "Replicas", replicas, el("ul", "plain", ...members));
-  section("facts", "Details", facts, definitions(facts.map(([name, value]) => [name, withLocalTimes(value, true)])));
+  const own = facts.filter(([name]) => !hasReport || !REPORTED_FACTS.includes(name));
+  section("facts", "Details", own, definitions(own.map(([name, value]) => [name, withLocalTimes(value, true)])));
 }
 
 function showAdvice(key: Key, signal: AbortSignal): void {
@@ -127,7 +151,9 @@ function showAdvice(key: Key, signal: AbortSignal): void {
     update(
       status,
       definitions(missing.map(({ signal, why }) => [signal, el("span", "", ...prose(why))])),
-      ...steps,
+      steps[0],
+      steps.length > 1 &&
+        el("details", "", el("summary", "", format.plural(steps.length - 1, "other way")), ...steps.slice(1)),
       steps.length === 0 && fallback,
     );
     return undefined;
@@ -183,7 +209,7 @@ export function showServer(view: View, session: Session, signal: AbortSignal): v
     row = server?.row;
     if (row) showRow(row, view, session);
     else showUnlisted(key, session);
-    showDetails(server ?? {});
+    showDetails(server ?? {}, session);
     startLog();
     if (examined.key !== row?.key) examine();
     if (row?.calls !== undefined) fill("advice");

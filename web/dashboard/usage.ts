@@ -1,16 +1,16 @@
-// A server's CPU and memory: the current values, and charts of the range.
+// A server's CPU and memory over the range, if a pipeline has recorded them. Its details have the current values.
 
 import { appendCharts, type Chart, onCanvasChange } from "../shared/charts";
 import { millis } from "../shared/data";
-import { byId, el, fill, heading } from "../shared/dom";
+import { byId, fill, heading } from "../shared/dom";
 import * as format from "../shared/format";
 import { Bins } from "../shared/selection";
 import { get, serverPath } from "./api";
 import { now } from "./clock";
-import { watchFleet } from "./fleet";
 import { poll } from "./polling";
-import type { Key, Period, Row, Usage } from "./protocol";
-import { keepingState, update } from "./refresh";
+import type { Usage } from "./protocol";
+import { keepingState } from "./refresh";
+import type { Key, Period } from "./requests";
 import { goToRange, resolve } from "./view";
 
 const MAX_BINS = 200;
@@ -40,38 +40,34 @@ function drawCharts({ samples, step_ms }: Usage, { since, until }: Period): void
       if (at >= 0 && value !== undefined) values[at] = Math.max(values[at] ?? 0, value / unit);
     }
     const series = values.some((value) => value !== undefined) ? [{ label: "highest", colour, values }] : [];
-    const missing = "No samples in this range. mcpp records them while it runs a pipeline.";
-    return { title, figure: "", detail: "now", kind: "lines", series, formatValue, missing };
+    const figure = formatValue(Math.max(...values.map((value) => value ?? 0)));
+    return { title, figure, detail: "highest", kind: "lines", isCompact: true, series, formatValue, missing: "" };
   };
   const charts = [
     chart("CPU", "calls", "cpu_percent", 1, percent),
     chart("Memory", "p50", "memory_bytes", MIB, mebibytes),
   ];
-  appendCharts("usage", charts, bins, [], goToRange);
+  appendCharts(
+    "usage",
+    charts.filter(({ series }) => series.length > 0),
+    bins,
+    [],
+    goToRange,
+  );
 }
 
 export function showUsage(key: Key, period: Period, signal: AbortSignal): void {
-  const status = el("div");
-  let usage: Usage = { step_ms: format.MINUTE, samples: [] };
-  let row: Row | undefined;
-  const showCurrent = () => {
-    const [cpu, memory] = byId("usage").querySelectorAll<HTMLElement>(".total b");
-    if (cpu) update(cpu, row?.cpu ?? format.UNKNOWN);
-    if (memory) update(memory, row?.memory ?? format.UNKNOWN);
-  };
+  let usage: Usage | undefined;
   const draw = () =>
     keepingState(byId("usage"), () => {
-      fill("usage", heading("CPU and memory"), status);
+      fill("usage");
+      if (!usage?.samples.length) return;
+      fill("usage", heading("Resources"));
       drawCharts(usage, period);
-      showCurrent();
     });
-  draw();
+
   onCanvasChange(draw, signal);
-  watchFleet(signal, ({ rows }) => {
-    row = rows.find((listed) => listed.key === key);
-    showCurrent();
-  });
-  poll(status, signal, async () => {
+  poll(byId("usage"), signal, async () => {
     usage = await get<Usage>(`${serverPath(key)}/usage`, { ...period }, signal);
     draw();
     return period.until ? undefined : format.MINUTE;

@@ -4,23 +4,31 @@ import { millis, type Range } from "../shared/data";
 import { DAY, HOUR, MINUTE, SECOND } from "../shared/format";
 import { encode } from "./api";
 import { iso, now } from "./clock";
-import type { Key, Period } from "./protocol";
+import type { Criteria, Period, Scope } from "./requests";
 
-export type View = {
-  /** Absent for the overview. */
-  view?: "server" | "logs";
-  server?: Key[];
-  since?: string;
-  until?: string;
-  team?: string;
-  host?: string;
-  q?: string;
-  /** The start of an incident. */
-  at?: string;
-  /** The cursor of the opened line. */
-  line?: string;
-  compare?: boolean;
-};
+export type View = Scope &
+  Criteria & {
+    /** Absent for the overview. */
+    view?: "server" | "logs";
+    since?: string;
+    until?: string;
+    /** The start of an incident. */
+    at?: string;
+    /** The cursor of the opened line. */
+    line?: string;
+    compare?: boolean;
+  };
+
+/** The start of the range that has all records of files, also those without a time. */
+export const ALL_TIME = "1970-01-01T00:00:00Z";
+/** A link without a syntax has the first. */
+const SYNTAX = "2";
+let defaultSince = "1h";
+
+/** Makes all time the default range. */
+export function fitToFiles(): void {
+  defaultSince = ALL_TIME;
+}
 
 const UNITS: Record<string, number> = { s: SECOND, m: MINUTE, h: HOUR, d: DAY, w: 7 * DAY };
 
@@ -49,7 +57,15 @@ export function currentView(): View {
     until: text("until", isBound),
     team: text("team"),
     host: text("host"),
-    q: view === "logs" ? text("q") : undefined,
+    ...(view === "logs" && {
+      q: text("q"),
+      syntax: text("q") && (text("syntax") ?? "1"),
+      where: parts.getAll("where"),
+      level: parts.getAll("level"),
+      error: text("error"),
+      tool: text("tool"),
+      frame: text("frame"),
+    }),
     at: text("at", isTime),
     line: text("line", (cursor) => isTime(timeOfCursor(cursor))),
     compare: parts.has("compare") && text("compare") !== "false",
@@ -71,18 +87,26 @@ export function go(change: View): void {
   else location.hash = next;
 }
 
+export const searchFor = (q: string): View => ({ q, syntax: q && SYNTAX });
+
+/** A change of the selected lines. It keeps the range, also one that an incident or a line implies. */
+export function refined(change: View): View {
+  const view = currentView();
+  return { ...((view.at || view.line) && periodOf(view)), at: undefined, line: undefined, ...change };
+}
+
 export const goToPeriod = (since?: string, until?: string) => go({ since, until, at: undefined, line: undefined });
 export const goToRange = (range?: Range) => goToPeriod(range && iso(range.from), range && iso(range.to));
 
 /** Records a change that the screen shows already. */
 export const amend = (change: View) => history.replaceState(null, "", href({ ...currentView(), ...change }));
 
-/** The chosen range. Without one, it is the hour before and after the incident or line, or else the last hour. */
+/** The chosen range. Without one, it is the hour before and after the incident or line, or else the default. */
 export function periodOf({ since, until, at, line }: View): Period {
   if (since) return { since, until };
   if (until) return { since: iso(resolve(until) - HOUR), until };
   const anchor = at ?? line;
-  if (!anchor) return { since: "1h" };
+  if (!anchor || defaultSince === ALL_TIME) return { since: defaultSince };
   const minute = Math.floor(resolve(anchor) / MINUTE) * MINUTE;
   return { since: iso(minute - HOUR), until: minute + HOUR < now() ? iso(minute + HOUR) : undefined };
 }
@@ -99,3 +123,9 @@ export function including({ since, until }: Period, anchor: string, lead = 0): P
 /** Team and host do not narrow one server's screen. */
 export const scopeOf = ({ view, server, team, host }: View) =>
   view === "server" ? { server } : { server, team, host };
+
+/** The parameters that select a view's lines, without its period. */
+export function selectionOf(view: View): Scope & Criteria {
+  const { q, syntax, where, level, error, tool, frame } = view;
+  return { ...scopeOf(view), q, syntax, where, level, error, tool, frame };
+}

@@ -55,7 +55,7 @@ export function toast(text: string): void {
   setTimeout(() => message.remove(), TOAST_MS);
 }
 
-export async function copy(text: string): Promise<void> {
+export async function copy(text: string, done = "Copied"): Promise<void> {
   try {
     await navigator.clipboard.writeText(text);
   } catch {
@@ -72,5 +72,5 @@ export async function copy(text: string): Promise<void> {
       return;
     }
   }
-  toast("Copied");
+  toast(done);
 }

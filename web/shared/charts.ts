@@ -19,6 +19,8 @@ export interface Chart {
   figure: string;
   detail: string;
   kind: "bars" | "lines";
+  /** A compact chart is lower, and a click on it selects a bar. */
+  isCompact?: boolean;
   series: Series[];
   formatValue: (value?: number) => string;
   /** Shown instead of the chart if it has no series. */
@@ -113,7 +115,13 @@ function drawMarks(plot: uPlot, marks: Mark[], labelled: boolean): void {
 }
 
 /** Selects the bins that a mouse or a finger drags across. uPlot's own selection ignores fingers. */
-function listenForDrag(plot: uPlot, plots: uPlot[], bins: Bins, choose: (range: Range) => void): void {
+function listenForDrag(
+  plot: uPlot,
+  plots: uPlot[],
+  bins: Bins,
+  choose: (range: Range) => void,
+  leastPixels: number,
+): void {
   const { over } = plot;
   const position = (event: PointerEvent) =>
     Math.max(0, Math.min(over.clientWidth, event.clientX - over.getBoundingClientRect().left));
@@ -134,10 +142,12 @@ function listenForDrag(plot: uPlot, plots: uPlot[], bins: Bins, choose: (range: 
     highlight(0, 0);
   };
   over.onpointerup = (event) => {
-    const [a, b] = [start ?? position(event), position(event)];
+    if (start === undefined) return;
+    const a = start;
+    const b = position(event);
     start = undefined;
     highlight(0, 0);
-    if (Math.abs(a - b) < DRAG_PIXELS) return;
+    if (Math.abs(a - b) < leastPixels) return;
     const bin = (x: number) => plot.posToVal(x, "x") / bins.width;
     const from = Math.max(bins.range.from, Math.floor(bin(Math.min(a, b))) * bins.width);
     choose({ from, to: Math.min(bins.range.to, Math.ceil(bin(Math.max(a, b))) * bins.width) });
@@ -191,8 +201,8 @@ function draw(chart: Chart, target: HTMLElement, bins: Bins, marks: Mark[], labe
   };
   const options: uPlot.Options = {
     width: target.clientWidth,
-    height: labelled ? 132 : 116,
-    padding: [labelled ? 26 : 10, 18, 0, 0],
+    height: chart.isCompact ? 76 : labelled ? 132 : 116,
+    padding: [labelled ? 26 : 10, 26, 0, 0],
     ms: 1,
     legend: { show: false },
     cursor: { y: false, sync: { key: "time" }, points: { show: false }, drag: { x: false, y: false } },
@@ -213,7 +223,7 @@ function draw(chart: Chart, target: HTMLElement, bins: Bins, marks: Mark[], labe
       {
         ...axis,
         size: 52,
-        space: 24,
+        space: chart.isCompact ? 14 : 24,
         grid: { stroke: colour("line"), width: 1 },
         values: (_plot, ticks) => ticks.map((n) => (bars ? (n % 1 ? "" : compact.format(n)) : chart.formatValue(n))),
       },
@@ -250,8 +260,8 @@ export function appendCharts(id: string, charts: Chart[], bins: Bins, marks: Mar
     if (chart.series.length === 0) continue;
     target.setAttribute("role", "img");
     target.setAttribute("aria-label", `${chart.title} over time, ${format.range(bins.range)} ${zone}`);
-    const plot = draw(chart, target, bins, marks, plots.length === 0);
-    listenForDrag(plot, plots, bins, choose);
+    const plot = draw(chart, target, bins, marks, plots.length === 0 && !chart.isCompact);
+    listenForDrag(plot, plots, bins, choose, chart.isCompact ? 0 : DRAG_PIXELS);
     plots.push(plot);
   }
 }

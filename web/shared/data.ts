@@ -49,7 +49,14 @@ export interface Report {
   /** An IANA name or an offset such as `+02:00`, for display. All timestamps are in UTC. */
   zone?: string;
   outliers: number;
-  deployments: { server: string; coverage: { calls: boolean } }[];
+  deployments: {
+    server: string;
+    deployment: string;
+    records: number;
+    calls?: number;
+    errors?: number;
+    coverage: { calls: boolean };
+  }[];
   tools: (Subject & Figures)[];
   error_groups: ErrorGroup[];
   exits: Exit[];

@@ -33,6 +33,9 @@ export function span(ms: number): string {
   return ms >= MINUTE ? plural(Math.round(ms / MINUTE), "minute") : plural(Math.round(ms / SECOND), "second");
 }
 
+/** `+02:00`. */
+export const utcOffset = (ms: number) => `${ms < 0 ? "-" : "+"}${new Date(Math.abs(ms)).toISOString().slice(11, 16)}`;
+
 /** `2026-03-10 03:05:12`, in the page's zone. A time that a clock change repeats ends with its offset. */
 export function dateTime(ms: number, seconds = true): string {
   const offset = offsetAt(ms);
@@ -41,7 +44,7 @@ export function dateTime(ms: number, seconds = true): string {
     .slice(0, seconds ? 19 : 16)
     .replace("T", " ");
   if (instants(ms + offset).length < 2) return text;
-  return `${text}${offset < 0 ? "-" : "+"}${new Date(Math.abs(offset)).toISOString().slice(11, 16)}`;
+  return text + utcOffset(offset);
 }
 
 /** Like `dateTime`, without zero seconds. */

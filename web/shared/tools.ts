@@ -46,7 +46,13 @@ function header(key: Key, title: string, order: Order, choose: (order: Order) =>
 }
 
 /** `groups` includes those that the search hides, since one of them may be a tool's most frequent error. */
-export function showTools(matches: Matches, groups: Group[], order: Order, choose: (order: Order) => void): void {
+export function showTools(
+  matches: Matches,
+  groups: Group[],
+  order: Order,
+  choose: (order: Order) => void,
+  hrefOf?: (tool: Tool) => string,
+): void {
   const { range } = matches;
   const tools = matches.tools.filter((tool) => !range || tool.series.length > 0).sort((a, b) => compare(a, b, order));
   if (tools.length === 0) {
@@ -60,7 +66,9 @@ export function showTools(matches: Matches, groups: Group[], order: Order, choos
   // The groups are sorted by count, and the last entry for a key wins.
   const commonest = new Map(groups.map((group) => [subjectKey(group), group.pattern] as const).reverse());
   const row = (tool: Tool) => {
-    const name = el("th", "name", el("span", "", `${tool.server}/`), el("wbr"), tool.tool ?? format.UNKNOWN);
+    const text = tool.tool ?? format.UNKNOWN;
+    const label = hrefOf ? Object.assign(el("a", "", text), { href: hrefOf(tool) }) : text;
+    const name = el("th", "name", el("span", "", `${tool.server}/`), el("wbr"), label);
     name.scope = "row";
     const figures = COLUMNS.map(([key, , show]) => {
       const value = tool[key];

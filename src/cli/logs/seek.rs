@@ -45,7 +45,7 @@ pub(super) fn archive_tail(args: &LogsArgs, env: LogsEnvironment, period: Period
 }
 
 fn tail_search(args: &LogsArgs, env: LogsEnvironment) -> Option<TailSearch> {
-    if args.input.no_seek || args.is_piped() {
+    if args.input.lines.no_seek || args.is_piped() {
         return None;
     }
     // `--fail-on` checks every record, and a container event's context may be anywhere in the log.

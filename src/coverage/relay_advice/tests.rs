@@ -144,3 +144,13 @@ fn file_gets_a_client_entry_or_a_proxy() {
     let proxy = for_file("shop.log", &Evidence { port: Some(3000), ..Evidence::default() }, &installation());
     assert!(proxy.snippet.ends_with("--listen 127.0.0.1:13000 --upstream http://127.0.0.1:3000"));
 }
+
+#[test]
+fn a_command_without_values_has_only_its_program_and_flags() {
+    let words =
+        ["/bin/db", "-p", "one", "-ptwo", "--url=three", "--quiet", "four", "-5", "--", "x; y --z six"];
+    assert_eq!(
+        without_values(words.into_iter()).join(" ").replace("********", "*"),
+        "/bin/db -p * -p* --url=* --quiet * * -- *"
+    );
+}

@@ -71,7 +71,8 @@ pub(crate) fn time_of(event: &Event<'_>) -> Nanos {
 /// An event's text as `mcpp logs` shows it, but without the container's name at the start of a lifecycle event.
 pub(crate) fn text_of(event: &Event<'_>) -> String {
     if kind_of(event) != LineKind::Lifecycle {
-        return Human { terminal: true, ..Human::default() }.to_text(event);
+        return Human { terminal: true, is_unstyled: true, hides_export: true, ..Human::default() }
+            .to_text(event);
     }
     // The fields of an exported event repeat its message.
     let mut scratch = Vec::new();

@@ -1,14 +1,14 @@
-//! The engine and team in the lines of a dashboard's history, which outlive their container.
+//! The facts that the lines of a dashboard's history have beyond an export's: the engine, the team and a call's outcome.
 
 use serde::{Deserialize, Serialize};
 
-use crate::event::{Event, ServerId};
+use crate::event::{Event, Field, ServerId, Value};
 use crate::text::template::write_value;
 
 /// The key of an [`ArchivedScope`] in a line.
 pub(crate) const SCOPE_KEY: &str = "mcpp_scope";
 
-/// Where a line's server belonged. Unknown parts are empty.
+/// Where a line's server belonged, and how its call ended. Unknown parts are empty.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct ArchivedScope {
@@ -17,6 +17,9 @@ pub(crate) struct ArchivedScope {
     pub(crate) engine: String,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) team: String,
+    /// `tool.end`, if it is a failure that another line counts.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(crate) outcome: String,
 }
 
 impl ArchivedScope {
@@ -27,6 +30,15 @@ impl ArchivedScope {
 
         let mut team = Vec::new();
         write_value(event.batch.label(event.index, team_field), &mut team);
-        ArchivedScope { engine: host, team: String::from_utf8_lossy(&team).into_owned() }
+
+        let outcome = match [Field::TOOL_END, Field::TOOL_ERROR]
+            .map(|field| event.batch.assigned_value(event.index, field))
+        {
+            [Value::Text(end) | Value::Escaped(end), Value::Missing] if end != b"ok" => {
+                String::from_utf8_lossy(end).into_owned()
+            }
+            _ => String::new(),
+        };
+        ArchivedScope { engine: host, outcome, team: String::from_utf8_lossy(&team).into_owned() }
     }
 }

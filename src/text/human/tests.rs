@@ -280,7 +280,12 @@ fn names_and_keys_are_sanitized() {
 
 #[test]
 fn red_is_used_only_for_errors() {
-    let human = Human { is_unstyled: false, highlight: vec![Regex::new("quota").unwrap()], terminal: true };
+    let human = Human {
+        hides_export: false,
+        is_unstyled: false,
+        highlight: vec![Regex::new("quota").unwrap()],
+        terminal: true,
+    };
     let mut sample = TestBatch::for_deployment("demo", "");
     for level in [Level::Trace, Level::Debug, Level::Info, Level::Warn] {
         sample.log(level, "quota");
@@ -325,8 +330,12 @@ fn wrapping_fits_the_terminal_and_loses_no_text() {
 
 #[test]
 fn a_wrapped_line_stays_in_its_column_and_keeps_its_style() {
-    let human =
-        Human { is_unstyled: false, highlight: vec![Regex::new("five six").unwrap()], terminal: true };
+    let human = Human {
+        hides_export: false,
+        is_unstyled: false,
+        highlight: vec![Regex::new("five six").unwrap()],
+        terminal: true,
+    };
     let mut sample = TestBatch::for_deployment("demo", "");
     sample.log(Level::Info, "one two three four five six seven");
     let text = lines(&sample, &human, true, Some(50));
@@ -341,6 +350,7 @@ fn a_wrapped_line_stays_in_its_column_and_keeps_its_style() {
 #[test]
 fn matches_of_several_patterns_are_marked_once() {
     let human = Human {
+        hides_export: false,
         is_unstyled: false,
         highlight: vec![Regex::new("abc").unwrap(), Regex::new("bcd|x").unwrap(), Regex::new("").unwrap()],
         terminal: false,

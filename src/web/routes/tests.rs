@@ -6,7 +6,7 @@ use crate::config::web::Permission;
 use crate::event::DAY;
 use crate::fleet::snapshot::scope::FleetScope;
 use crate::net::web_config::WebConfig;
-use crate::web::WebServer;
+use crate::web::{PageHost, WebServer};
 
 const TOKEN: &str = "0123456789abcdef";
 
@@ -18,7 +18,7 @@ fn serve(allow: Vec<Permission>) -> (WebServer, String) {
         allow,
         ..WebConfig::default()
     };
-    let server = WebServer::start(config, FleetScope::default(), None).unwrap();
+    let server = WebServer::start(config, FleetScope::default(), PageHost::Command).unwrap();
     let address = server.link.trim_start_matches("http://").trim_end_matches('/').to_owned();
     (server, address)
 }
@@ -122,4 +122,23 @@ fn only_a_trusted_proxy_names_a_user() {
     assert_eq!(check("10.0.0.7", "ops", "http://ops.example.com"), Err(403));
     assert_eq!(check("10.0.0.7", "", "https://ops.example.com"), Err(401));
     assert_eq!(check("127.0.0.1", "ops", "https://ops.example.com"), Err(401));
+}
+
+#[test]
+fn a_proxy_may_keep_or_strip_only_the_path_of_the_address() {
+    for base in ["/logs", "/api", "/a/api/b"] {
+        let url = format!("https://ops.example.com{base}/").parse().ok();
+        let access = Access::new(WebConfig { url, ..WebConfig::default() }, TOKEN);
+        for (_, route, _) in ROUTES {
+            for prefix in [base, "", "/"] {
+                assert_eq!(access.own_path(&format!("{prefix}{route}")), route);
+            }
+        }
+        assert_eq!(access.own_path(base), "/");
+    }
+
+    let (_server, address) = serve(Vec::new());
+    for path in ["/other/", "/other/api/session"] {
+        assert_eq!(status(&address, "GET", path, &[("Authorization", "")]), 404);
+    }
 }

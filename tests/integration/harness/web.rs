@@ -15,6 +15,11 @@ pub fn run_in_browser(set: &str) {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&text));
 }
 
+/// The cursor of a line.
+pub fn cursor(line: &Value) -> String {
+    format!("{}_{}", line["time"].as_str().unwrap(), line["id"].as_str().unwrap())
+}
+
 /// A process that serves the dashboard.
 pub struct Dashboard {
     pub process: Process,
@@ -58,7 +63,12 @@ impl Dashboard {
 
     /// The body of a response, or null if there is none.
     pub fn get(&self, target: &str) -> Value {
-        serde_json::from_slice(&self.curl(target).output().unwrap().stdout).unwrap_or_default()
+        serde_json::from_str(&self.get_text(target)).unwrap_or_default()
+    }
+
+    /// The body of a response.
+    pub fn get_text(&self, target: &str) -> String {
+        String::from_utf8(self.curl(target).output().unwrap().stdout).unwrap()
     }
 
     /// Requests a change.

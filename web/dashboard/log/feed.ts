@@ -8,7 +8,8 @@ import * as format from "../../shared/format";
 import { get, problemOf, type Query } from "../api";
 import { iso, sortable } from "../clock";
 import { RETRY_MS } from "../polling";
-import type { Coverage, Line, Lines, Period, Skipped, Time } from "../protocol";
+import type { Coverage, Line, Lines, Skipped, Time } from "../protocol";
+import type { Period } from "../requests";
 import { type Subscriber, subscribe } from "../stream";
 import { resolve } from "../view";
 import { compare, cursorOf, type End, type Entry, isLine, type Marker, RecentIds, Ring } from "./ring";
@@ -24,6 +25,7 @@ export interface Source {
   filter: Query;
   period: Period;
   hasHistory: boolean;
+  isLive: boolean;
   /** The cursor or time at which the log opens, instead of its end. */
   around?: string;
   incident?: Marker;
@@ -73,7 +75,7 @@ export class Feed implements Subscriber {
     private readonly source: Source,
     private readonly signal: AbortSignal,
   ) {
-    this.isLive = !source.period.until;
+    this.isLive = source.isLive;
     this.isFollowing = this.isLive && !(source.around && source.hasHistory);
     this.since = sortable(iso(resolve(source.period.since)));
     signal.addEventListener("abort", () => this.pageRequest.abort());

@@ -1,12 +1,13 @@
 // A virtual list over a feed's ring. Only the rows near the viewport exist, and each keeps its element while it does.
 
-import { el } from "../../shared/dom";
-import { arrange, hasSelection } from "../refresh";
+import { hasSelection } from "../refresh";
 import { withAttributes } from "../widgets";
 import type { Feed } from "./feed";
 import type { Entry, Position } from "./ring";
+import { type Anchor, Viewport } from "./viewport";
 
-const SPARE_ROWS = 10;
+/** Rows also exist this far outside the viewport, unless the list follows the log. */
+const SPARE_PIXELS = 300;
 /** The next page loads when the viewport is this near to an end. */
 const PREFETCH_ROWS = 40;
 /** A selection keeps this many rows that have left the viewport. */
@@ -16,15 +17,26 @@ const LEAD = 0.6;
 
 export interface ListHooks {
   row(entry: Entry): HTMLElement;
+  /** At most the height of its row in a list of this width. */
+  leastHeight(entry: Entry, width: number): number;
+  onCopy(event: ClipboardEvent, entries: Entry[]): void;
   onOpen(entry: Entry, row?: HTMLElement): void;
   onMove(entry: Entry): void;
   requestDraw(): void;
 }
 
+/** The part of an element's text that is in a range. */
+function selectedText(range: Range, element: Element): string {
+  if (!range.intersectsNode(element)) return "";
+  const part = range.cloneRange();
+  if (!element.contains(range.startContainer)) part.setStart(element, 0);
+  if (!element.contains(range.endContainer)) part.setEnd(element, element.childNodes.length);
+  return part.toString();
+}
+
 export class LogList {
-  private readonly rows = el("div");
-  private readonly canvas = el("div", "canvas", this.rows);
-  readonly element = withAttributes(el("div", "", this.canvas), {
+  private readonly viewport = new Viewport();
+  readonly element = withAttributes(this.viewport.element, {
     id: "log",
     role: "grid",
     tabindex: "0",
@@ -32,12 +44,11 @@ export class LogList {
   });
   private elements = new Map<Entry, HTMLElement>();
   private selected?: Entry;
-  /** The first visible entry and its offset in the last frame. It stays in place when the ring changes. */
-  private anchor?: { entry: Entry; offset: number };
+  /** The entry at which a selection of text has started. Its row may have left the list. */
+  private selectionStart?: Entry;
   /** The place that stays in view until the reader scrolls, also if the list's size changes. */
   private target?: Position | "end";
   private scrollTop = 0;
-  private rowHeight = 1;
 
   constructor(
     private readonly feed: Feed,
@@ -48,9 +59,9 @@ export class LogList {
     element.onscroll = () => this.onScroll();
     element.onkeydown = (event) => this.onKey(event);
     // In a flood, a row would leave between the press and the release of the button.
-    this.rows.onmousedown = () => this.hold();
-    this.rows.onclick = ({ target }) => {
-      const [entry] = [...this.elements].find(([, row]) => row.contains(target as Node)) ?? [];
+    this.viewport.rows.onmousedown = () => this.hold();
+    this.viewport.rows.onclick = ({ target }) => {
+      const entry = this.entryOf(target as Node);
       if (!entry || hasSelection(element)) return;
       this.select(entry);
       hooks.onOpen(entry);
@@ -58,7 +69,8 @@ export class LogList {
     element.addEventListener("wheel", ({ deltaY }) => deltaY < 0 && element.scrollTop > 0 && this.hold(), {
       passive: true,
     });
-    document.addEventListener("selectionchange", () => hasSelection(element) && this.hold(), { signal });
+    document.addEventListener("selectionchange", () => this.onSelection(), { signal });
+    document.addEventListener("copy", (event) => this.onCopy(event), { signal });
     const sizes = new ResizeObserver(hooks.requestDraw);
     sizes.observe(element);
     signal.addEventListener("abort", () => sizes.disconnect());
@@ -66,6 +78,17 @@ export class LogList {
 
   reveal(target: Position | "end"): void {
     this.target = target;
+  }
+
+  /** Keeps a row in its place while the list's size changes, or else in view. */
+  keepInView(entry: Entry, resize: () => void): void {
+    const { element } = this;
+    const top = (this.elements.get(entry) ?? element).getBoundingClientRect().top - element.getBoundingClientRect().top;
+    resize();
+    this.draw({
+      index: this.feed.ring.indexOf(entry),
+      offset: Math.min(top, element.clientHeight - this.viewport.rowHeight),
+    });
   }
 
   select(entry?: Entry): void {
@@ -85,42 +108,63 @@ export class LogList {
     this.feed.follow();
   }
 
-  draw(): void {
+  draw(anchor?: Anchor): void {
     const { element, feed } = this;
-    const { entries } = feed.ring;
     this.onScroll();
-    this.rowHeight = parseFloat(getComputedStyle(element).getPropertyValue("--row"));
-    const top = this.wantedTop();
-    this.canvas.style.height = `${entries.length * this.rowHeight}px`;
-    // An assignment would end a smooth scroll.
-    if (top !== element.scrollTop) element.scrollTop = top;
+    const wanted = anchor ?? this.wantedAnchor();
+    const spare = feed.isFollowing ? 0 : SPARE_PIXELS;
+    // Near an end of the list, the anchor cannot have its place, and the rows on its other side fill the viewport.
+    const start = this.indexAfter(wanted.index, -1, Math.max(wanted.offset, element.clientHeight) + spare);
+    const end = this.indexAfter(wanted.index, 1, element.clientHeight - Math.min(0, wanted.offset) + spare);
+
+    this.drawRows(start, end, wanted);
     this.scrollTop = element.scrollTop;
-    const first = Math.max(0, Math.floor(this.scrollTop / this.rowHeight));
-    const last = first + Math.ceil(element.clientHeight / this.rowHeight);
-    this.anchor = entries[first] && { entry: entries[first], offset: first * this.rowHeight };
-    this.drawRows(Math.max(0, first - SPARE_ROWS), last + SPARE_ROWS);
-    if (first < PREFETCH_ROWS && !feed.isFollowing) feed.extend("older");
-    if (last > entries.length - PREFETCH_ROWS) feed.extend("newer");
+    if (start < PREFETCH_ROWS && !feed.isFollowing) feed.extend("older");
+    if (end > feed.ring.entries.length - PREFETCH_ROWS) feed.extend("newer");
   }
 
-  private wantedTop(): number {
-    const { element, feed, target, anchor, rowHeight } = this;
-    if (feed.isFollowing || target === "end") return feed.ring.entries.length * rowHeight;
-    if (target) return (feed.ring.indexOf(target) - Math.floor((LEAD * element.clientHeight) / rowHeight)) * rowHeight;
-    return element.scrollTop + (anchor ? feed.ring.indexOf(anchor.entry) * rowHeight - anchor.offset : 0);
+  private entryOf(node?: Node | null): Entry | undefined {
+    return [...this.elements].find(([, row]) => row.contains(node ?? null))?.[0];
   }
 
-  private drawRows(from: number, to: number): void {
-    const {
-      element,
-      feed: { ring },
-    } = this;
-    let [start, end] = [from, to];
+  private wantedAnchor(): Anchor {
+    const { element, feed, target, viewport } = this;
+    const { length } = feed.ring.entries;
+    if (feed.isFollowing || target === "end") return { index: length, offset: element.clientHeight };
+    if (target) return { index: feed.ring.indexOf(target), offset: Math.round(LEAD * element.clientHeight) };
+
+    // The ring may have changed since the last frame.
+    const { index, offset } = viewport.anchorAt(0);
+    const at = Math.max(0, Math.min(this.elements.size - 1, index - viewport.start));
+    const entry = [...this.elements.keys()][at];
+    const shift = entry ? feed.ring.indexOf(entry) - viewport.start - at : 0;
+    return { index: Math.max(0, Math.min(length, index + shift)), offset };
+  }
+
+  /** The boundary between rows that is at least `pixels` away from the one at `index`. */
+  private indexAfter(index: number, direction: 1 | -1, pixels: number): number {
+    const { rowHeight } = this.viewport;
+    const { clientWidth } = this.element;
+    let at = index;
+    for (let covered = 0; covered < pixels; at += direction) {
+      const entry = this.feed.ring.entries[direction > 0 ? at : at - 1];
+      if (!entry) break;
+      covered += Math.max(rowHeight, this.hooks.leastHeight(entry, clientWidth));
+    }
+    return at;
+  }
+
+  private drawRows(from: number, to: number, anchor: Anchor): void {
+    const { element } = this;
+    const { ring } = this.feed;
+    let start = from;
+    let end = to;
     const [oldest] = this.elements.keys();
     if (oldest && hasSelection(element)) {
       start = Math.max(from - MAX_SELECTED_ROWS, Math.min(from, ring.indexOf(oldest)));
       end = Math.min(to + MAX_SELECTED_ROWS, Math.max(to, ring.indexOf(oldest) + this.elements.size));
     }
+
     const shown = ring.entries.slice(start, end).map((entry, at): [Entry, HTMLElement] => {
       const row = this.elements.get(entry) ?? this.hooks.row(entry);
       return [
@@ -132,12 +176,41 @@ export class LogList {
       ];
     });
     this.elements = new Map(shown);
-    arrange(this.rows, [...this.elements.values()]);
-    this.rows.style.top = `${start * this.rowHeight}px`;
+    this.viewport.draw([...this.elements.values()], start, ring.entries.length, anchor);
     element.setAttribute("aria-rowcount", String(ring.entries.length));
     const active = this.selected && this.elements.get(this.selected);
     if (active) element.setAttribute("aria-activedescendant", active.id);
     else element.removeAttribute("aria-activedescendant");
+  }
+
+  private onSelection(): void {
+    const start = getSelection()?.anchorNode ?? null;
+    this.selectionStart = this.viewport.rows.contains(start) ? (this.entryOf(start) ?? this.selectionStart) : undefined;
+    if (hasSelection(this.element)) this.hold();
+  }
+
+  /** Copies whole records, unless only a part of one row is selected. */
+  private onCopy(event: ClipboardEvent): void {
+    const { ring } = this.feed;
+    const selection = getSelection();
+    if (document.activeElement?.matches("input, textarea") || !selection?.rangeCount) return;
+
+    const range = selection.getRangeAt(0);
+    const rows = [...this.elements].filter(([, row]) => selectedText(range, row));
+    const [, first] = rows[0] ?? [];
+    const message = first?.querySelector(".words");
+    const isPart = rows.length === 1 && !(message && selectedText(range, message) === message.textContent);
+    const places = [...rows.map(([entry]) => entry), this.selectionStart ?? []]
+      .flat()
+      .map((entry) => ring.indexOf(entry));
+
+    if (range.startContainer === this.element && range.endContainer === this.element && !range.collapsed) {
+      this.hooks.onCopy(event, ring.entries);
+    } else if (first && !isPart) {
+      this.hooks.onCopy(event, ring.entries.slice(Math.min(...places), Math.max(...places) + 1));
+    } else if (range.collapsed && this.selected && document.activeElement === this.element) {
+      this.hooks.onCopy(event, [this.selected]);
+    }
   }
 
   /** Pauses when the reader scrolls up, and follows again at the end. */
@@ -146,7 +219,7 @@ export class LogList {
     const distance = element.scrollTop - this.scrollTop;
     if (distance === 0) return;
     this.scrollTop = element.scrollTop;
-    const isAtEnd = element.scrollHeight - element.scrollTop - element.clientHeight < 2;
+    const { isAtEnd } = this.viewport;
     // A list that grows taller moves up, but stays at its end.
     if (!isAtEnd || distance > 0) this.hold();
     if (isAtEnd && distance > 0 && !feed.has.newer && !this.selected && !hasSelection(element)) feed.follow();
@@ -154,8 +227,14 @@ export class LogList {
   }
 
   private onKey(event: KeyboardEvent): void {
+    if (event.key === "a" && (event.ctrlKey || event.metaKey)) {
+      event.preventDefault();
+      getSelection()?.selectAllChildren(this.element);
+    }
     if (event.altKey || event.metaKey) return;
-    const page = Math.floor(this.element.clientHeight / this.rowHeight) - 1;
+
+    const { viewport, element } = this;
+    const page = Math.max(1, viewport.anchorAt(element.clientHeight).index - viewport.anchorAt(0).index - 1);
     const step = { ArrowUp: -1, ArrowDown: 1, PageUp: -page, PageDown: page, Home: -Infinity }[event.key];
     if (step !== undefined) this.move(step);
     else if (event.key === "End") this.toEnd();
@@ -166,17 +245,9 @@ export class LogList {
 
   private move(step: number): void {
     this.draw();
-    const {
-      element,
-      selected,
-      target,
-      rowHeight,
-      feed: { ring },
-    } = this;
-    const edge =
-      step < 0
-        ? Math.floor((element.scrollTop + element.clientHeight) / rowHeight)
-        : Math.ceil(element.scrollTop / rowHeight) - 1;
+    const { element, selected, target, viewport } = this;
+    const { ring } = this.feed;
+    const edge = step < 0 ? viewport.anchorAt(element.clientHeight).index : viewport.anchorAt(0).index - 1;
     const origin = selected && this.elements.has(selected) ? selected : target;
     const from = origin && origin !== "end" ? ring.indexOf(origin) : edge;
     const at = Math.max(0, Math.min(ring.entries.length - 1, from + step));
@@ -184,10 +255,8 @@ export class LogList {
     if (!entry) return;
     this.hold();
     this.select(entry);
-    element.scrollTop = Math.min(
-      at * rowHeight,
-      Math.max(element.scrollTop, (at + 1) * rowHeight - element.clientHeight),
-    );
+    if (!this.elements.has(entry)) this.draw({ index: at, offset: 0 });
+    this.elements.get(entry)?.scrollIntoView({ block: "nearest" });
     this.hooks.onMove(entry);
   }
 }

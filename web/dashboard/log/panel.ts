@@ -3,35 +3,41 @@
 import { button, type Child, el, fill } from "../../shared/dom";
 import * as format from "../../shared/format";
 import { sortable } from "../clock";
-import type { Line, Period, Session } from "../protocol";
+import type { Line, Session } from "../protocol";
 import { update } from "../refresh";
-import { amend, currentView, href, including, periodOf, scopeOf, type View } from "../view";
+import type { Period } from "../requests";
+import { amend, currentView, href, including, periodOf, selectionOf, type View } from "../view";
 import { coverageNotes, link, NO_ARCHIVE, NO_HISTORY, problemBox, prose, withId } from "../widgets";
 import { Feed } from "./feed";
 import { type ListHooks, LogList } from "./list";
 import { RecordPane } from "./record";
 import { cursorOf, isLine, type Marker } from "./ring";
-import { logRow } from "./row";
+import { leastWrappedHeight, logRow } from "./row";
+import { copyEntries, downloadButtons } from "./transfer";
+
+const WRAP_KEY = "mcpp.wrap";
 
 function statusText(feed: Feed, hasHistory: boolean): string {
   const state = feed.isFollowing ? "Following" : "Paused";
   const parts = [
     feed.isLive && state,
-    (feed.received > 0 || feed.coverage) && `${format.plural(feed.received, "line")} received`,
+    (feed.received > 0 || feed.coverage) &&
+      `${format.plural(feed.received, "line")} ${feed.isLive ? "received" : "loaded"}`,
     !hasHistory && "mcpp keeps no earlier lines",
     feed.isLoading && "reading…",
   ];
   return parts.filter(Boolean).join(" · ");
 }
 
-function emptyText(feed: Feed, { q }: View, { history }: Session): Child[] {
+function emptyText(feed: Feed, { q, where, level, error }: View, { history }: Session): Child[] {
   if (feed.ring.entries.length > 0 || feed.failure) return [];
   if (feed.isLoading) return ["Reading the logs… A shorter range is faster."];
   const live = feed.isFollowing ? " New lines appear here." : "";
   if (history === "none") return prose(`${NO_HISTORY}${live}`);
-  const advice = q
-    ? "No line in this range matches. Change the search, or choose a longer range."
-    : "No lines in this range. Choose a longer one above.";
+  const advice =
+    q || error || where?.length || level?.length
+      ? "No line in this range matches. Change the search, or choose a longer range."
+      : "No lines in this range. Choose a longer one above.";
   return [el("b", "", advice), live, el("br"), ...prose(history === "containers" ? NO_ARCHIVE : "")];
 }
 
@@ -40,7 +46,36 @@ function followText({ isLive, isFollowing, waiting }: Feed): string {
   return isFollowing ? "Pause" : `Follow${waiting ? ` (${format.count(waiting)} new)` : ""}`;
 }
 
-export function showLog(view: View, range: Period, session: Session, signal: AbortSignal): void {
+/** A browser may refuse its storage. The choice then lasts for one screen. */
+function wrapButton(list: HTMLElement, onChange: () => void): HTMLElement {
+  const show = (isWrapped: boolean) => {
+    list.classList.toggle("wrapped", isWrapped);
+    control.ariaPressed = String(isWrapped);
+  };
+  const control = button("Wrap", () => {
+    show(!list.matches(".wrapped"));
+    onChange();
+    try {
+      localStorage.setItem(WRAP_KEY, String(control.ariaPressed));
+    } catch {}
+  });
+
+  try {
+    show(localStorage.getItem(WRAP_KEY) !== "false");
+  } catch {
+    show(true);
+  }
+  return control;
+}
+
+/** `onFirstPage` is called once, when the first read has ended. */
+export function showLog(
+  view: View,
+  range: Period,
+  session: Session,
+  signal: AbortSignal,
+  onFirstPage?: (isEmpty: boolean) => void,
+): void {
   const hasHistory = session.history !== "none";
   const around = view.line ?? view.at;
   const period = around ? including(range, around) : range;
@@ -48,16 +83,18 @@ export function showLog(view: View, range: Period, session: Session, signal: Abo
   const incident: Marker | undefined = view.at
     ? { marker: "incident", id: "!", time: sortable(view.at), text: label }
     : undefined;
-  const feed = new Feed({ filter: { ...scopeOf(view), q: view.q }, period, hasHistory, around, incident }, signal);
+  const filter = selectionOf(view);
+  const isLive = !period.until && !session.files;
+  const feed = new Feed({ filter, period, hasHistory, isLive, around, incident }, signal);
+  let pendingCallback = onFirstPage;
   let frame = 0;
   const requestDraw = () => {
     if (!frame) frame = requestAnimationFrame(draw);
   };
   const open = (line: Line) => {
-    const height = list.element.clientHeight;
-    pane.open(line);
-    // On a phone, the pane takes the lower part of the list.
-    if (list.element.clientHeight < height) list.reveal(line);
+    // The pane takes a part of the list, whose rows then wrap differently.
+    if (pane.element.hidden) list.keepInView(line, () => pane.open(line));
+    else pane.open(line);
     // Without its range, the URL would imply the one around the line.
     amend({ line: cursorOf(line), ...(!currentView().at && periodOf(currentView())) });
   };
@@ -67,9 +104,11 @@ export function showLog(view: View, range: Period, session: Session, signal: Abo
     amend({ line: undefined, ...(view.line && range) });
     list.element.focus();
   };
-  const pane = new RecordPane(hasHistory, close);
+  const pane = new RecordPane(hasHistory, { q: view.q, syntax: view.syntax }, close);
   const hooks: ListHooks = {
     row: (entry) => logRow(entry, view, hasHistory),
+    leastHeight: (entry, width) => (list.element.matches(".wrapped") ? leastWrappedHeight(entry, width) : 0),
+    onCopy: (event, entries) => copyEntries(event, entries, filter),
     onOpen: (entry, row) => (isLine(entry) ? open(entry) : row?.querySelector("a")?.click()),
     onMove: (entry) => !pane.element.hidden && isLine(entry) && open(entry),
     requestDraw,
@@ -99,6 +138,11 @@ export function showLog(view: View, range: Period, session: Session, signal: Abo
     frame = 0;
     if (signal.aborted) return;
     if (linked && !feed.isLoading && !feed.failure) openLinkedLine();
+    if (!feed.isLoading) {
+      pendingCallback?.(feed.received === 0);
+      pendingCallback = undefined;
+    }
+
     update(
       status,
       statusText(feed, hasHistory),
@@ -128,7 +172,20 @@ export function showLog(view: View, range: Period, session: Session, signal: Abo
   body.onkeydown = ({ key }) => key !== "Escape" || close();
   fill(
     "log-section",
-    el("div", "heading", el("h2", "", "Log"), status, el("div", "actions", search, follow)),
+    el(
+      "div",
+      "heading",
+      el("h2", "", "Log"),
+      status,
+      el(
+        "div",
+        "actions",
+        search,
+        hasHistory && downloadButtons({ ...filter, ...period }, signal),
+        wrapButton(list.element, requestDraw),
+        follow,
+      ),
+    ),
     notes,
     body,
   );

@@ -1,33 +1,25 @@
 // The side pane with one record in full.
 
-import { button, el, paged } from "../../shared/dom";
+import { button, el } from "../../shared/dom";
 import * as format from "../../shared/format";
-import { get } from "../api";
+import { get, problemOf, type Query } from "../api";
 import { nameOf, serverOf } from "../fleet";
 import { sleep } from "../polling";
-import type { FullRecord, Line } from "../protocol";
+import type { FieldNode, FullRecord, Line } from "../protocol";
 import { href } from "../view";
 import { copy, link, loading, NO_HISTORY, problemBox, prose, withAttributes } from "../widgets";
-import { cursorOf } from "./ring";
+import { cursorOf, hasTime } from "./ring";
+import { inParts } from "./text";
+import { fieldTree } from "./tree";
 
-const [FIRST_TEXT_PART, TEXT_PART, FIELD_PART] = [8000, 20_000, 500];
-const FIRST_FIELDS = 100;
+const FIRST_PART = 8000;
 /** An arrow key that is held down starts no read for the lines that it passes. */
 const DEBOUNCE_MS = 120;
 
-/** Shows a long text in parts, because the layout of a megabyte takes seconds. */
-function inParts(text: string, first: number): HTMLElement {
-  let shown = 0;
-  const show = (length: number) => {
-    more.before(el("span", "part", text.slice(shown, shown + length)));
-    shown += length;
-    more.textContent = `Show more (${format.count(shown)} of ${format.plural(text.length, "character")})`;
-    if (shown >= text.length) more.remove();
-  };
-  const more = button("", () => show(TEXT_PART));
-  const parts = el("span", "", more);
-  show(first);
-  return parts;
+function inPageZone(node: FieldNode): FieldNode {
+  const { name, value } = node;
+  if (name !== "timestamp" || !value || !/^[\d-]{10}T[\d:.]{18}Z$/.test(value)) return node;
+  return { ...node, value: format.time(value).replace(/:\d\d:\d\d/, `$&${value.slice(19, -1)}`) };
 }
 
 export class RecordPane {
@@ -42,6 +34,8 @@ export class RecordPane {
 
   constructor(
     private readonly hasHistory: boolean,
+    /** The search whose matches are marked. */
+    private readonly search: Query,
     private readonly onClose: () => void,
   ) {}
 
@@ -56,13 +50,22 @@ export class RecordPane {
     this.request = new AbortController();
     const { signal } = this.request;
     const [server, at] = [serverOf(line), cursorOf(line)];
-    let { text } = line;
+    const read = () => get<FullRecord>("record", { ...this.search, server: line.server, at }, signal);
+    let whole = line.is_cut ? undefined : line.text;
+    const copyText = async () => {
+      try {
+        await copy(whole ?? (await read()).text);
+      } catch (error) {
+        await copy(line.text, `Copied only its start: ${problemOf(error).error}`);
+      }
+    };
+
     const context = href({ view: "logs", server: [server], line: at });
     const head = el(
       "div",
       "heading",
       link(href({ view: "server", server: [server] }), "name", nameOf(server)),
-      el("p", "", format.time(line.time)),
+      el("p", "", hasTime(line) && format.time(line.time)),
       button("Close", this.onClose),
     );
     const actions = el(
@@ -70,9 +73,9 @@ export class RecordPane {
       "actions",
       this.hasHistory && link(context, "button", "Show context"),
       this.hasHistory && button("Copy link", () => copy(new URL(context, location.href).href)),
-      button("Copy text", () => copy(text)),
+      button("Copy text", copyText),
     );
-    const body = el("pre", "", text, line.is_cut && "…");
+    const body = el("pre", "", line.text, line.is_cut && "…");
     const fields = el(
       "div",
       "",
@@ -85,13 +88,10 @@ export class RecordPane {
     if (!this.hasHistory) return;
     try {
       await sleep(DEBOUNCE_MS);
-      const record = await get<FullRecord>("record", { server: line.server, at }, signal);
-      if (record.text !== text) body.replaceChildren(inParts(record.text, FIRST_TEXT_PART));
-      text = record.text;
-      const list = el("dl");
-      const field = ([name, value]: [string, string]) =>
-        el("div", "", el("dt", "", name.slice(0, FIELD_PART)), el("dd", "", inParts(value, FIELD_PART)));
-      fields.replaceChildren(list, paged(list, record.fields, FIRST_FIELDS, field));
+      const { text, marks, tree } = await read();
+      whole = text;
+      if (text !== line.text || marks.length > 0) body.replaceChildren(inParts(text, FIRST_PART, marks));
+      fields.replaceChildren(...fieldTree(tree.map(inPageZone)));
     } catch (error) {
       fields.replaceChildren(problemBox(error, () => this.open(line)));
     }

@@ -17,8 +17,13 @@ export type Position = Pick<Entry, "time" | "id">;
 export type End = "older" | "newer";
 
 export const isLine = (entry: Entry): entry is Line => !("marker" in entry);
+/** The records of a file without times are in the first second of 1970. */
+export const hasTime = ({ time }: Position) => !time.startsWith("1970-01-01T00:00:00");
 export const cursorOf = ({ time, id }: Position) => `${time}_${id}`;
-const lengthOf = (entry: Entry) => entry.text.length + ((isLine(entry) && entry.folded?.headline.length) || 0);
+/** A mark takes as much memory as about 20 characters. */
+const extrasOf = ({ folded, excerpt, marks }: Line) =>
+  (folded?.headline.length ?? 0) + (excerpt?.text.length ?? 0) + 20 * (marks?.length ?? 0);
+const lengthOf = (entry: Entry) => entry.text.length + (isLine(entry) ? extrasOf(entry) : 0);
 
 export function compare(a: Position, b: Position): number {
   if (a.time !== b.time) return a.time < b.time ? -1 : 1;

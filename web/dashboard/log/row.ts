@@ -1,16 +1,18 @@
-// One row of the log. Every row has the same height, so a record of several lines shows only its headline.
+// One row of the log. A record of several lines shows its headline, and the line with a match.
 
 import { badge, type Child, el } from "../../shared/dom";
 import * as format from "../../shared/format";
-import { clockTime } from "../clock";
+import { clockTime, lineTime } from "../clock";
 import { nameOf, serverOf } from "../fleet";
 import type { Line } from "../protocol";
-import { href, scopeOf, type View } from "../view";
+import { href, selectionOf, type View } from "../view";
 import { link, withAttributes } from "../widgets";
-import { cursorOf, type Entry, isLine, type Marker } from "./ring";
+import { cursorOf, type Entry, hasTime, isLine, type Marker } from "./ring";
+import { marked } from "./text";
 
-/** More than fits a row. */
-const MAX_LENGTH = 400;
+/** Lower bounds on the size of a character, in pixels. */
+const CHARACTER_WIDTH = 6;
+const LINE_HEIGHT = 17;
 const HUES = 6;
 let rows = 0;
 const hues = new Map<string, number>();
@@ -27,21 +29,42 @@ function tone({ kind, level }: Line): string {
   return level === "WARN" ? "is-warning" : "";
 }
 
+const shownText = (line: Line) => line.folded?.headline ?? line.text;
+
+export function leastWrappedHeight(entry: Entry, width: number): number {
+  // Other characters may take no room.
+  const letters = isLine(entry) ? shownText(entry).replace(/[^!-~]+/g, "").length : 0;
+  return Math.ceil((letters * CHARACTER_WIDTH) / width) * LINE_HEIGHT;
+}
+
 function lineCells(line: Line, view: View): Child[] {
-  const [server, time] = [serverOf(line), clockTime(line.time)];
+  const { folded, excerpt } = line;
+  const server = serverOf(line);
   const isOnlyServer = view.server?.length === 1 && view.server[0]?.split("@")[0] === line.server;
-  const text = (line.folded?.headline ?? line.text).slice(0, MAX_LENGTH).replace(/[\r\n]+/g, " ");
+  const name = el("bdi", "", nameOf(server), server.includes("/") ? "\u00a0" : " ");
+  const message = el(
+    "span",
+    "message",
+    folded && badge("", format.plural(folded.lines, "line")),
+    el("span", "words", ...marked(shownText(line), line.marks)),
+    line.is_cut && !folded && badge("", "more"),
+    excerpt && el("span", "excerpt", " ", ...marked(excerpt.text, excerpt.marks)),
+  );
   return [
-    el("span", "time", time.replace(/:\d\d:\d\d/, `$&${line.time.slice(19, 23)}`), " "),
-    !isOnlyServer && Object.assign(el("span", `origin hue-${hue(server)}`, nameOf(server), " "), { title: server }),
+    hasTime(line) && el("span", "time", lineTime(line.time), " "),
+    !isOnlyServer &&
+      Object.assign(el("span", `origin hue-${hue(server)}`, name), {
+        title: server,
+        dir: server.includes("/") ? "rtl" : "ltr",
+      }),
     el("span", "level", line.kind === "lifecycle" ? "EVENT" : line.level, " "),
-    el("span", "message", line.folded && badge("", format.plural(line.folded.lines, "line")), text),
+    message,
   ];
 }
 
 function markerCells({ text, time, missing }: Marker, view: View, hasHistory: boolean): Child[] {
   if (!missing) return [`${text} ${clockTime(time)}`];
-  const show = link(href({ view: "logs", ...scopeOf(view), q: view.q, ...missing }), "", "Show these lines");
+  const show = link(href({ view: "logs", ...selectionOf(view), ...missing }), "", "Show these lines");
   const period = `${clockTime(missing.since)} – ${clockTime(missing.until)}`;
   return [period, " ", hasHistory && Object.assign(show, { tabIndex: -1 }), " ", el("span", "message", text)];
 }

@@ -11,6 +11,8 @@ import { gzip, gzipSync } from "node:zlib";
 import { HOUR } from "../../shared/format";
 import { HEALTHY, stop, withTestbed } from "./testbed";
 
+/** Only one line has it. */
+export const RARE_WORD = "deadlock";
 const CACHE = "../target/bench-web";
 const [HOURS, SERVERS, SAMPLE_LINES] = [7 * 24, 50, 5000];
 const TIME_AT = '{"timestamp":"'.length;
@@ -88,6 +90,7 @@ export async function writeArchive(path: string, bytes: number) {
         fs.renameSync(`${cached}.part`, cached);
       }
       fs.copyFileSync(cached, rotated, fs.constants.COPYFILE_FICLONE);
+      if (hour === first) fs.writeFileSync(rotated, gzipSync(content(hour).toString().replace("request", RARE_WORD)));
       fs.utimesSync(rotated, new Date(), new Date((hour + 1) * HOUR));
       size += fs.statSync(rotated).size;
     }

@@ -10,8 +10,8 @@ import { parseArgs } from "node:util";
 import type { Page } from "playwright-core";
 import type { RangeReport } from "../../dashboard/protocol";
 import { millis } from "../../shared/data";
-import { launch } from "../chromium";
-import { writeArchive } from "./archive";
+import { launch, type } from "../chromium";
+import { RARE_WORD, writeArchive } from "./archive";
 import { FAILING } from "./fleet";
 import { accountsFor, lineCounts, linkTo, loaded, shows, visit, whileStalled } from "./page";
 import { type Dashboard, eventually, flood, IDLE, stop, type Testbed, TIMEOUT_MS, withTestbed } from "./testbed";
@@ -150,6 +150,17 @@ async function measureHistory(bed: Testbed): Promise<void> {
       (await appearance(page, "#log", "API 403")).sinceNavigation,
       "ms",
       2000,
+    );
+  });
+  await visit(browser, linkTo(dashboard, "view=logs&since=30d&q=zzzzzz"), async (page) => {
+    await shows(page, "#histogram .total b", /^0$/);
+    const start = Date.now();
+    await type(page, "#search", RARE_WORD);
+    print(
+      "a word in the oldest file, from Enter to its line",
+      (await appearance(page, "#log", RARE_WORD)).time - start,
+      "ms",
+      1000,
     );
   });
   print("mcpp's peak RSS", peakMiB(dashboard), "MiB");

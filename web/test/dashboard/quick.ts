@@ -91,14 +91,19 @@ test("a repeated read does not hide that the stream was rejected", () =>
     await shows(page, "#log-notes", /no stream/);
   }));
 
-test("a finding names mcpp's time zone if the browser has another", () =>
-  visit(browser, linkTo(dashboard), (page) => shows(page, "#rows", /6 of 6 .*since \d\d:\d\d UTC/), {
-    timezoneId: "Asia/Tokyo",
-  }));
+test("a finding's time is in the browser's zone", () =>
+  visit(
+    browser,
+    linkTo(dashboard),
+    (page) => shows(page, `#rows [data-key=${git}]`, /(\d\d:\d\d)push fails.*since ([\d-]+ )?\1(?! UTC)/),
+    {
+      timezoneId: "Asia/Kolkata",
+    },
+  ));
 
 test("a traceback is folded, and has a context and a link", () =>
   open("view=logs&q=open_pool", async (page) => {
-    await shows(page, "#log .message", new RegExp(`^\\d lines.*${CAUSE}$`));
+    await shows(page, "#log .message", new RegExp(`^\\d lines.*${CAUSE} .*in open_pool$`));
     await page.click("#log .line");
     await shows(page, "#record pre", /Traceback.*open_pool.*connect\(\)/s);
     await page.context().grantPermissions(["clipboard-read", "clipboard-write"]);
@@ -128,6 +133,7 @@ test("unknown calls are a dash, with advice", () =>
     await shows(page, "#summary", /calls unknown on 1/);
     await shows(page, `#rows [data-key=${quiet}] .traffic`, /^–/);
     await page.click(`#rows [data-key=${quiet}] .name`);
+    await page.click("#advice summary");
     await shows(page, "#advice .fix pre", new RegExp(`"wrap", "--as", "${quiet}"`));
     await loaded(page, "#report");
     const totals = await texts(page, ".total b");
@@ -186,7 +192,7 @@ test("restarts and silences need a permission", async () => {
         Restart: /12 of 12/,
         Stop: /stopped by request/,
       })) {
-        await button(page, `${verb} ${name}`).press("Enter");
+        await button(page, new RegExp(`^${verb} ${name}(/push)?$`)).press("Enter");
         await page.press("#confirm", "Enter");
         await page.locator("#dialog").waitFor({ state: "hidden" });
         await shows(page, ":is(#server-title, #findings)", result);
@@ -195,6 +201,23 @@ test("restarts and silences need a permission", async () => {
     assert.equal(await bed.run("docker", "inspect", "--format={{.State.Running}}", name), "false\n");
   });
 });
+
+test("each of two failing tools has its own silence", () =>
+  withTestbed(async (bed) => {
+    const name = await bed.container("git", `${repeat(6, "Tool 'pull' failed after 6ms: API 500")}; ${FAILING}`);
+    await visit(browser, linkTo(await bed.dashboard("--allow=silence"), `view=server&server=${name}`), async (page) => {
+      await shows(page, ".finding:has(pre) button", /^Silence\nSilence$/);
+      for (const [label, result] of [
+        [/^Silence .*push/, /^(Silence\nUnsilence|Unsilence\nSilence)$/],
+        [/^Silence .*pull/, /^Unsilence\nUnsilence$/],
+        [/^Unsilence .*push/, /^(Silence\nUnsilence|Unsilence\nSilence)$/],
+      ] as const) {
+        await button(page, label).click();
+        await page.click("#confirm");
+        await shows(page, ".finding:has(pre) button", result);
+      }
+    });
+  }));
 
 test("a notification's link shows the cause", (context) =>
   withTestbed(async (bed) => {
@@ -267,7 +290,7 @@ for (const mode of ["dashboard", "pipeline"] as const) {
         await page.selectOption("#preset", "6h");
         await showsSafely("#errors");
         await page.click(`#rows [data-key=${name}] .name`);
-        for (const selector of ["#findings", "#recent-tools", "#log"]) await showsSafely(selector);
+        for (const selector of ["#findings", "#log"]) await showsSafely(selector);
         await page.click("#log .line:has-text('login failed')");
         await showsSafely("#record dl", /api_key\*+/);
         await page.click("#to-overview");
@@ -301,7 +324,7 @@ test("a line of 1 MB is cut until it is opened", () =>
     await visit(browser, linkTo(await bed.dashboard(), "view=logs&q=needle"), async (page) => {
       await loaded(page, "#log");
       await bed.print(name, `${line}; echo INFO short needle`);
-      await shows(page, "#log .message", /^(long text.{1,2000}\n){2}short needle$/);
+      await shows(page, "#log .message", /^(long text.{1,2100}0123needle\n){2}short needle$/);
       await page.locator("#log .line").nth(1).click();
       await shows(page, "#record pre button", /of 1,000,000 characters/);
     });
@@ -319,6 +342,9 @@ test("the archive has the log and the calls of a removed container", () =>
       await shows(page, "#report-range", /7 days/);
       await loaded(page, "#report");
       await page.getByRole("link", { name: `Log of ${name}/push` }).click();
+      await page.click("#picked");
+      await shows(page, "#choices label", new RegExp(`^${name}removed$`));
+      await page.keyboard.press("Escape");
       await page.locator("#log .line", { hasText: "API 403" }).last().click();
       await shows(page, "#record dl", /toolpush/);
       await page.click("#record .name");

@@ -325,30 +325,31 @@ async function useEveryPart(bed: Testbed, page: Page, name: string): Promise<voi
   await shows(page, "#findings", /12 of 12/);
 }
 
-test("the page works behind nginx under a path", () =>
-  withTestbed(async (bed) => {
-    const name = await bed.container("git", FAILING);
-    const address = `127.0.0.1:${await freePort()}`;
-    const url = `http://${address}/ops/mcpp/`;
-    const alerts = bed.write("alerts.yaml", `web: { url: "${url}", allow: [restart] }`);
-    const dashboard = await bed.dashboard(`--alerts=${alerts}`);
-    assert.equal(dashboard.url, url);
-    const settings = `daemon off; master_process off; pid nginx.pid; events {}
+for (const [verb, slash] of Object.entries({ strips: "/", keeps: "" }))
+  test(`the page works behind nginx, which ${verb} its path`, () =>
+    withTestbed(async (bed) => {
+      const name = await bed.container("git", FAILING);
+      const address = `127.0.0.1:${await freePort()}`;
+      const url = `http://${address}/ops/mcpp/`;
+      const alerts = bed.write("alerts.yaml", `web: { url: "${url}", allow: [restart] }`);
+      const dashboard = await bed.dashboard(`--alerts=${alerts}`);
+      assert.equal(dashboard.url, url);
+      const settings = `daemon off; master_process off; pid nginx.pid; events {}
       http { access_log off; ${["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((name) => `${name}_temp_path tmp;`).join(" ")}
         server { listen ${address};
-        location /ops/mcpp/ { proxy_pass http://127.0.0.1:${await bed.webPort()}/; } } }`;
-    bed.spawn(
-      resolve("../target/test-services/nginx/usr/sbin/nginx"),
-      "-e",
-      "stderr",
-      "-p",
-      bed.directory,
-      "-c",
-      bed.write("nginx.conf", settings),
-    );
-    await eventually(() => fetch(url));
-    await visit(browser, linkTo(dashboard), (page) => useEveryPart(bed, page, name));
-  }));
+        location /ops/mcpp/ { proxy_pass http://127.0.0.1:${await bed.webPort()}${slash}; } } }`;
+      bed.spawn(
+        resolve("../target/test-services/nginx/usr/sbin/nginx"),
+        "-e",
+        "stderr",
+        "-p",
+        bed.directory,
+        "-c",
+        bed.write("nginx.conf", settings),
+      );
+      await eventually(() => fetch(url));
+      await visit(browser, linkTo(dashboard), (page) => useEveryPart(bed, page, name));
+    }));
 
 test("the page works on Podman", () =>
   withTestbed(async (bed) => {
@@ -371,7 +372,7 @@ test("every screen is accessible at 1400 and 400 pixels, light and dark", () =>
       await shows(page, "#rows", /DOWN.*push fails/s);
       await check("overview");
       await page.click(`#rows [data-key=${git}] .name`);
-      await shows(page, "#recent-tools", /push/);
+      await shows(page, "#tools", /push/);
       await check("server");
       await page.goto(`${dashboard.url}#view=logs&q=level+>=+WARN`);
       await page.click(`#log .line:has-text('${CAUSE}')`);

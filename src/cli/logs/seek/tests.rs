@@ -11,6 +11,7 @@ use serde_json::Value;
 use super::super::TailCount;
 use super::*;
 use crate::cli::inputs::InputFlags;
+use crate::cli::inputs::LineFlags;
 use crate::config::{Diags, Settings};
 use crate::event::time::to_rfc3339;
 use crate::event::{BoxFuture, Event, EventKey, SECOND, Schema, unix_now};
@@ -62,8 +63,13 @@ fn read(dir: &Path, args: &LogsArgs, window: Option<u64>) -> Recording {
 }
 
 fn read_with_cache(dir: &Path, args: &LogsArgs, window: Option<u64>, cache: Option<&Path>) -> Recording {
-    let args =
-        &LogsArgs { input: InputFlags { no_seek: window.is_none(), ..args.input.clone() }, ..args.clone() };
+    let args = &LogsArgs {
+        input: InputFlags {
+            lines: LineFlags { no_seek: window.is_none(), ..args.input.lines.clone() },
+            ..args.input.clone()
+        },
+        ..args.clone()
+    };
     let env = LogsEnvironment { now: unix_now(), terminal: false };
     let period = args.period(env).unwrap();
     let inputs =
@@ -163,8 +169,11 @@ fn cri_line(number: i64) -> String {
 
 /// Asserts that the events since a line equal those of a full read. Returns the bytes skipped.
 fn compare_since(dir: &Path, line: i64) -> u64 {
-    let input =
-        InputFlags { since: Some(time_of(line)), timezone: Some("UTC".into()), ..InputFlags::default() };
+    let input = InputFlags {
+        since: Some(time_of(line)),
+        lines: LineFlags { timezone: Some("UTC".into()), ..LineFlags::default() },
+        ..InputFlags::default()
+    };
     let args = LogsArgs { input, ..LogsArgs::default() };
     let (full, limited) = (read(dir, &args, None), read(dir, &args, Some(WINDOW)));
     assert!(limited.events == full.events, "since line {line}");

@@ -160,7 +160,7 @@ fn compare(seeds: std::ops::Range<u64>, is_archive: bool) -> usize {
         let dice = &mut Dice(seed << 32);
         let mut text = frame(&random_text(&samples, dice), dice);
         let mut export = LogsArgs { format: LogFormat::Json, ..LogsArgs::default() };
-        export.input.name = Some("shop".into());
+        export.input.lines.name = Some("shop".into());
         let all = read(dir_with(text.clone()).path(), &export, None);
         let is_in_order = is_archive || !text.starts_with("2023-11-14 ");
         if is_archive {

@@ -1,0 +1,63 @@
+//! The texts of a line that a search sees. Each is built when a term first needs it.
+
+use std::borrow::Cow;
+use std::cell::OnceCell;
+
+use regex::Regex;
+
+use crate::event::{Event, Field, RowFlags, Span};
+use crate::fleet::snapshot::log_line::{field_text, text_of};
+use crate::text::human::clean;
+use crate::web::server_name::server_name;
+
+pub(super) struct LineText<'a> {
+    pub(super) event: Event<'a>,
+    shown: OnceCell<String>,
+    message: OnceCell<Cow<'a, str>>,
+    raw: OnceCell<Cow<'a, str>>,
+}
+
+impl<'a> LineText<'a> {
+    pub(super) fn new(event: Event<'a>) -> LineText<'a> {
+        LineText { event, shown: OnceCell::new(), message: OnceCell::new(), raw: OnceCell::new() }
+    }
+
+    /// Whether the message, the text on display or the logger has a match.
+    pub(super) fn has(&self, finder: &Regex) -> bool {
+        finder.is_match(self.message.get_or_init(|| self.cleaned(self.event.row().message)))
+            || finder.is_match(self.shown())
+            || field_text(&self.event, Field::LOGGER)
+                .is_some_and(|name| finder.is_match(&String::from_utf8_lossy(name)))
+    }
+
+    pub(super) fn level(&self) -> Option<&'static str> {
+        self.event.row().level.map(|level| level.as_str())
+    }
+
+    /// The record as it was read, with its header.
+    pub(super) fn raw(&self) -> &str {
+        self.raw.get_or_init(|| self.cleaned(self.event.row().raw))
+    }
+
+    /// Whether [`LineText::raw`] is a line that mcpp has exported, instead of the server's own.
+    pub(super) fn is_exported(&self) -> bool {
+        self.event.row().flags.has(RowFlags::EXTRACTED)
+    }
+
+    /// The row of the page, after its time.
+    pub(super) fn to_row(&self) -> String {
+        [&server_name(&self.event), self.level().unwrap_or_default(), self.shown()].join(" ")
+    }
+
+    pub(super) fn shown(&self) -> &str {
+        self.shown.get_or_init(|| text_of(&self.event))
+    }
+
+    fn cleaned(&self, span: Span) -> Cow<'a, str> {
+        let text = &self.event.batch.text;
+        if span.is_escaped() && text.stored(span).contains(&b'\\') {
+            return Cow::Owned(clean(text.plain(span, &mut Vec::new()), false).into_owned());
+        }
+        clean(text.stored(span), false)
+    }
+}

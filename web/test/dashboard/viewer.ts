@@ -1,0 +1,221 @@
+// The log viewer in Chromium, on files: the search, the list, copies and downloads.
+
+import assert from "node:assert/strict";
+import { readdirSync, readFileSync } from "node:fs";
+import { resolve } from "node:path";
+import { after, test } from "node:test";
+import { stripVTControlCharacters } from "node:util";
+import type { Page, Route } from "playwright-core";
+import type { Lines } from "../../dashboard/protocol";
+import { across, assertAccessible, launch, texts, type } from "../chromium";
+import { linkTo, loaded, shows, visit } from "./page";
+import { binary, eventually, Testbed } from "./testbed";
+
+const SAMPLES = resolve("../fixtures/samples");
+const LINES = 3000;
+const PASTES = Number(process.env.PASTES ?? 30);
+
+const timeOf = (second: number) => new Date(Date.UTC(2026, 2, 1, 10, 0, second)).toISOString();
+const LOG = [
+  ...Array.from({ length: LINES }, (_, n) => `${timeOf(n)} INFO ping ${n} ${"wide ".repeat(n % 7 ? 0 : n % 150)}`),
+  `${timeOf(LINES)} WARN 😀 timeout for user=bob`,
+  `${timeOf(LINES + 1)} ERROR SELECT ${"a_column, ".repeat(300)}deadlock`,
+  `${timeOf(LINES + 2)} ERROR connect() failed\nTraceback (most recent call last):\n  File "/a.py", line 7, in pool\nOSError: refused`,
+  JSON.stringify({ time: timeOf(LINES + 3), level: "info", msg: "rm -rf", user: { id: 7, admin: true, tags: ["a"] } }),
+];
+
+const bed = new Testbed("unix:///nonexistent");
+const serve = (...paths: string[]) => bed.serve("dashboard", ...paths, "--web=0");
+const browser = await launch();
+const dashboard = await serve(bed.write("app.log", `${LOG.join("\n")}\n`));
+after(() => browser.close().finally(bed.close));
+
+const open = (view: string, body: (page: Page) => Promise<void>) => visit(browser, linkTo(dashboard, view), body);
+const matches = (page: Page, count: string) => shows(page, "#histogram .total b", new RegExp(`^${count}$`));
+const clipboard = (page: Page) => page.evaluate(() => navigator.clipboard.readText());
+
+let seed = Number(process.env.SEED ?? 1);
+function random(limit: number): number {
+  seed = (seed * 48271) % 0x7fffffff;
+  return seed % limit;
+}
+
+/** At least six characters, because a short number is not searched in times. */
+function pieceOf(line: string): string {
+  const letters = [...line];
+  const start = random(Math.max(1, letters.length - 6));
+  return letters
+    .slice(start, start + 6 + random(80))
+    .join("")
+    .trim();
+}
+
+async function search(page: Page, text: string): Promise<Lines> {
+  const isAsked = (url: URL) => url.pathname.endsWith("/lines") && url.searchParams.get("q") === text;
+  const [response] = await Promise.all([
+    page.waitForResponse((one) => isAsked(new URL(one.url()))),
+    type(page, "#search", text),
+  ]);
+  return response.json();
+}
+
+test("random pieces of the samples' lines find their lines, in a log and in its export", async () => {
+  const paths = readdirSync(SAMPLES, { recursive: true, encoding: "utf8" }).filter((name) =>
+    /std(err|out)\.log$/.test(name),
+  );
+  const logs = paths.sort().map((path) =>
+    readFileSync(`${SAMPLES}/${path}`, "utf8")
+      .split("\n")
+      .filter((line) => /\w{6}/.test(line)),
+  );
+  const chosen = logs.flatMap((lines) => lines[random(lines.length || 1)] ?? []).filter((line) => line.length < 1500);
+  const files = chosen.map((line, at) =>
+    bed.write(`${at}.log`, `${JSON.stringify({ log: `${line}\n`, stream: "stderr", time: timeOf(at) })}\n`),
+  );
+  const exported = bed.write(
+    "export.ndjson",
+    await bed.run(binary(), "logs", ...files, "--as=sample", "--format=json"),
+  );
+
+  for (const inputs of [files, [exported]]) {
+    await visit(browser, linkTo(await serve(...inputs), "view=logs"), async (page) => {
+      const { lines } = await search(page, "-zzzzzz");
+      const unmasked = lines.filter(({ text }) => /\w{6}/.test(text) && !text.includes("***"));
+      assert.ok(unmasked.length > 100);
+
+      for (let round = 0; round < PASTES; round++) {
+        const line = unmasked[random(unmasked.length)] ?? assert.fail();
+        // An export lacks the raw line, and so does a call that mcpp has derived.
+        const raw = round % 2 && !/^[→✓✗]/.test(line.text) && chosen[parseInt(line.server, 10)];
+        const piece = pieceOf(stripVTControlCharacters(raw || line.text).replace(/\s+/g, " "));
+        const found = await search(page, piece);
+        assert.ok(
+          /^\d{1,5}$/.test(piece) || found.lines.some(({ id }) => id === line.id),
+          `${piece} does not find ${line.text}`,
+        );
+      }
+    });
+  }
+});
+
+test("a search is explained, and its matches are marked", () =>
+  open("view=logs", async (page) => {
+    await type(page, "#search", "timeout OR pool OR deadlock");
+    await shows(page, "#examples code", /^"timeout" OR "pool" OR "deadlock"$/);
+    await shows(page, "#log mark", /^timeout\ndeadlock\npool$/);
+    for (const [text, count] of Object.entries({
+      "-ping": "4",
+      "level:error": "2",
+      "ERROR|WARN": "3",
+      "/ping 1.$/": "9",
+    })) {
+      await type(page, "#search", text);
+      await matches(page, count);
+    }
+  }));
+
+test("a link without a syntax has only words", () => open("view=logs&q=-rf", (page) => matches(page, "1")));
+
+test("levels, values and the histogram narrow the lines", () =>
+  open("view=logs", async (page) => {
+    await page.click("#log .line:has-text('rm -rf')");
+    await page.click("#record .json-number");
+    await page.getByRole("link", { name: "Exclude lines with this id" }).click();
+    await matches(page, "3,003");
+    await page.getByRole("button", { name: "Info 3,000" }).click();
+    await matches(page, "3,000");
+    await page.click(".chip");
+    await matches(page, "3,001");
+
+    const [from] = await across(page, 0, 0.105, 0.2);
+    await page.mouse.click(from.x, from.y);
+    await matches(page, "31");
+    await shows(page, "#log", /ping 330$/m);
+  }));
+
+test("wrapped rows move by the scrolled distance, fill the list, and reach its start", () =>
+  open("view=logs", async (page) => {
+    await shows(page, "#log", /rm -rf/);
+    const faults = await page.$eval("#log", async (log) => {
+      const faults: string[] = [];
+      const { top, bottom, left } = log.getBoundingClientRect();
+      const rowAt = (y: number) => document.elementFromPoint(left + 50, y)?.closest(".line");
+      for (const distance of [...Array(40).fill(-250), ...Array(20).fill(250)]) {
+        const row = rowAt((top + bottom + distance) / 2);
+        const before = row?.getBoundingClientRect().top ?? NaN;
+        log.scrollTop += distance;
+        for (const _ of [1, 2, 3]) await new Promise(requestAnimationFrame);
+        const moved = before - (row?.getBoundingClientRect().top ?? NaN);
+        if (!(Math.abs(moved - distance) < 2) || !rowAt(top + 2) || !rowAt(bottom - 12))
+          faults.push(`${moved} for ${distance}`);
+      }
+      return faults;
+    });
+    assert.deepEqual(faults, []);
+
+    await eventually(async () => {
+      await page.$eval("#log", (log) => log.scrollTo(0, 0));
+      assert.equal((await texts(page, "#log .message"))[0], "ping 0");
+    });
+  }));
+
+test("a copy and a download have the same whole records", () =>
+  open("view=logs&level=ERROR&level=WARN", async (page) => {
+    await shows(page, "#log", /refused/);
+    await page.context().grantPermissions(["clipboard-read", "clipboard-write"]);
+    await page.focus("#log");
+    for (const key of ["Control+a", "Control+c"]) await page.keyboard.press(key);
+    await shows(page, "#toast", /^Copied 3 records$/);
+    const copied = await clipboard(page);
+    assert.match(copied, /a_column, deadlock\n.*in pool\nOSError: refused\n$/s);
+
+    const [file] = await Promise.all([
+      page.waitForEvent("download"),
+      page.getByRole("button", { name: "Download Text" }).click(),
+    ]);
+    assert.equal(readFileSync(await file.path(), "utf8"), copied);
+
+    await page.locator("#log .line").last().selectText();
+    await page.keyboard.press("Control+c");
+    await shows(page, "#toast", /^Copied 1 record$/);
+    assert.ok(copied.endsWith(`deadlock\n${await clipboard(page)}`));
+  }));
+
+test("every way in which a proxy asks for a sign-in is named", () =>
+  open("", async (page) => {
+    const responses: Parameters<Route["fulfill"]>[0][] = [
+      { status: 302, headers: { location: "/portal" } },
+      { status: 401, json: { error: "unauthorized" } },
+      { status: 403, body: "Forbidden" },
+      { status: 200, contentType: "text/html", body: "Sign in" },
+    ];
+    for (const response of responses) {
+      await shows(page, "#connection", /^files/);
+      await page.route("**/api/**", (route) => route.fulfill(response));
+      await page.evaluate(() => document.dispatchEvent(new Event("visibilitychange")));
+      await shows(page, "#offline", /sign-in at the proxy has expired/);
+      await page.unrouteAll();
+    }
+  }));
+
+test("an export's tools and errors lead to their lines, on screens that are accessible at 400 pixels", async () => {
+  const walk = async (page: Page) => {
+    for (const selector of ["#errors a", "#tools a"]) {
+      await page.click("#to-overview");
+      await loaded(page, "#report");
+      const [errors = ""] = await texts(page, "#errors .lead");
+      const [tool = ""] = await texts(page, "#tools a");
+      await page.locator(selector).first().click();
+      await (selector === "#errors a" ? matches(page, errors) : shows(page, "#log", new RegExp(tool)));
+    }
+
+    await page.locator("#log .line").last().click();
+    await shows(page, "#record dl", /deployment/);
+    await shows(page, "#histogram .total b", /\d/);
+    await assertAccessible(page);
+    assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 400);
+  };
+  await visit(browser, linkTo(await serve(resolve("../fixtures/incident.ndjson.gz"))), walk, {
+    viewport: { width: 400, height: 900 },
+  });
+});
