@@ -16,7 +16,8 @@ use super::status::{parse_interval, parse_refresh};
 use super::terminal::{ColorFlag, has_colour};
 use super::web::WebFlags;
 use super::{
-    CommandError, CommandResult, DONE, FAILED, INTERRUPTED, deployments, engine_flags, fail, locations, usage,
+    CommandError, CommandResult, DONE, FAILED, INTERRUPTED, deployments, engine_flags, fail, locations,
+    print_notice, usage,
 };
 use crate::alerts::config::AlertsConfig;
 use crate::fleet::snapshot::live::LiveFleet;
@@ -118,7 +119,13 @@ pub fn run(args: &DashboardArgs) -> CommandResult {
                 // A word such as `logs` is a folder only if it is no deployment.
                 Err(_)
                     if !args.targets.is_empty()
-                        && !input.names_deployments(&input.arguments(Subject::Files)) => {}
+                        && !input.names_deployments(&input.arguments(Subject::Files)) =>
+                {
+                    let names = args.targets.join(", ");
+                    print_notice(&format!(
+                        "showing the files of {names}, because no reachable engine has such a deployment"
+                    ));
+                }
                 Err(error) => return Err(error),
             }
         }

@@ -8,6 +8,9 @@ use super::json;
 const EXPORT_START: &[u8] = br#"{"timestamp":"0000-00-00T00:00:00.000000000Z","#;
 const EXPORT_START_LEN: usize = EXPORT_START.len();
 
+/// The key under which a `file` sink with `sequence` stores the number of a record.
+pub const SEQUENCE_KEY: &str = "mcpp_seq";
+
 /// Whether a line is a whole exported record with a time, and with an origin or a tool.
 pub fn is_whole_export_line(line: &[u8]) -> bool {
     let (mut has_message, mut is_marked) = (false, false);

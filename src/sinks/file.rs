@@ -28,6 +28,7 @@ use crate::config::canonical_path::Inode;
 use crate::config::units::{Interval, Size};
 use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, Event, FieldDemand, Schema};
+use crate::lexer::export_line::SEQUENCE_KEY;
 use crate::telemetry::failpoint;
 
 use crate::output::line_format::LineFormat;
@@ -51,9 +52,6 @@ const MAX_SAVED_SKIP_IDS: usize = 10_000;
 /// A skip set larger than [`MAX_SAVED_SKIP_IDS`] is dropped after this many bytes without a match: its input cannot be
 /// replayed.
 const SKIP_EXPIRY_BYTES: u64 = 256 << 20;
-
-/// The key that the setting `sequence` adds.
-pub(crate) const SEQUENCE_KEY: &str = "mcpp_seq";
 
 const ID_MEMBER_LEN: usize = r#""id":"""#.len() + 32;
 

@@ -35,6 +35,8 @@ pub(super) struct ArchivePart {
     pub(super) paths: Vec<PathBuf>,
     /// The earliest time in the rotated files, or else in the current one, if that is after the start of the period.
     pub(super) starts: Option<Nanos>,
+    /// Whether files have been removed that may have had records of the period.
+    pub(super) has_expired: bool,
     newest: Option<u64>,
 }
 
@@ -58,6 +60,7 @@ impl Archive {
         let files = self.list()?;
         self.extents().retain(|(number, _), _| files.contains_key(number));
         let newest = files.keys().next_back().copied();
+        let lacks_first = files.keys().next().is_some_and(|number| *number > 1);
         let index = IndexLookup {
             cache: &IndexCache::of_user(),
             terms: &SearchTerms::default(),
@@ -78,7 +81,7 @@ impl Archive {
         }
         paths.push(self.path.clone());
         let starts = starts.into_iter().min().flatten().filter(|first| first > range.start());
-        Ok(ArchivePart { paths, starts, newest })
+        Ok(ArchivePart { paths, starts, has_expired: lacks_first && starts.is_some(), newest })
     }
 
     /// Whether no file was rotated, and none of a part was compressed or removed, since it was selected.

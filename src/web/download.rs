@@ -27,7 +27,7 @@ use super::read_queue::Stop;
 use super::server_name::server_name;
 use super::state::WebState;
 use crate::event::time_resolution::DefaultZone;
-use crate::event::{Batch, Event, EventId, unix_now};
+use crate::event::{Batch, Event, EventId, json, unix_now};
 use crate::fleet::snapshot::log_line::text_of;
 use crate::net::http_server::{BoxError, ServerResponse, response};
 use crate::output::time_merge::external_sort::{ExternalSort, SortLimits};
@@ -54,7 +54,7 @@ enum FileFormat {
 
 impl FileFormat {
     fn write_record(self, event: &Event<'_>, (time, _): Cursor, out: &mut Vec<u8>) {
-        let FileFormat::Text(zone) = self else { return ndjson::encode(event, None, out) };
+        let FileFormat::Text(zone) = self else { return write_export(event, out) };
 
         let time = (time >= UNTIMED).then(|| zone.show(time).format("%F %T%.3f%:z").to_string());
         let server = blank_controls(&server_name(event));
@@ -78,6 +78,23 @@ impl FileFormat {
         line.push(b'\n');
         line
     }
+}
+
+/// A record without a server gets the name of its file, under which the page shows it.
+fn write_export(event: &Event<'_>, out: &mut Vec<u8>) {
+    let start = out.len();
+    ndjson::encode(event, None, out);
+    if !event.batch.origin(event.row()).json.is_empty() {
+        return;
+    }
+
+    let mut message_end = 0;
+    json::members(&out[start..], |member| {
+        if *json::key_of(&out[start..], member) == *b"message" {
+            message_end = start + member.value.1;
+        }
+    });
+    out.splice(message_end..message_end, [&b",\"deployment\":"[..], &to_body(&server_name(event))].concat());
 }
 
 struct SortedRecords {
@@ -120,10 +137,12 @@ pub(super) async fn download(state: &WebState, params: &Params) -> Result<Server
         Some(_) => return Err(Problem::invalid("format: write text or ndjson")),
     };
     let range = state.range(params, MAX_CLOCK_LEAD)?;
-    let first = params.cursor("first")?.unwrap_or((*range.start(), EventId(0)));
-    let last = params.cursor("last")?.unwrap_or((*range.end(), EventId(u128::MAX)));
+    let start = (*range.start(), EventId(0));
+    let end = (*range.end(), EventId(u128::MAX));
+    let first = params.cursor("first")?.map_or(start, |first| first.max(start));
+    let last = params.cursor("last")?.map_or(end, |last| last.min(end));
     if first > last {
-        return Err(Problem::invalid("`first` is after `last`"));
+        return Err(Problem::invalid("no part of the range is between `first` and `last`"));
     }
     let permit = DOWNLOADS.try_acquire().map_err(|_| {
         Problem::unavailable(format!("{MAX_DOWNLOADS} downloads are running"))
@@ -149,6 +168,9 @@ pub(super) async fn download(state: &WebState, params: &Params) -> Result<Server
 
     notes.gaps = notes.gaps.max(records.gaps);
     notes.add_gaps();
+    if notes.has_expired {
+        notes.add_loss("the archive has removed its files from the start of the range".to_owned());
+    }
     let losses = notes.losses;
     let notices = losses.iter().flat_map(|loss| format.to_notice(loss)).collect();
     let (sender, chunks) = mpsc::channel(2);

@@ -2,7 +2,7 @@
 
 use crate::activity::tool_events::for_each_tool_event;
 use crate::event::{Batch, Cell, EventId, Field, RecordField, Row, Value};
-use crate::sinks::file::SEQUENCE_KEY;
+use crate::lexer::export_line::SEQUENCE_KEY;
 use crate::sinks::file::scope::{ArchivedScope, SCOPE_KEY};
 
 /// Reads the scope of a line in a dashboard's history.

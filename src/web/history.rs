@@ -66,6 +66,8 @@ pub(super) struct ReadNotes {
     /// The logs whose format was not understood.
     pub(super) unknown_logs: BTreeSet<String>,
     starts: Option<Nanos>,
+    /// See [`ArchivePart::has_expired`](super::archive::ArchivePart::has_expired).
+    pub(super) has_expired: bool,
 }
 
 impl ReadNotes {
@@ -205,6 +207,7 @@ impl History {
             if is_whole || *stop.borrow() || attempts.next() == Some(ARCHIVE_ATTEMPTS) {
                 let (sink, mut notes) = result?;
                 notes.starts = part.starts;
+                notes.has_expired = part.has_expired;
                 if self.filter.has_guessed.load(Ordering::Relaxed) {
                     let note = "older lines of the archive have no teams and hosts: a removed container counts if a \
                                 selected server has its name or template";

@@ -2,7 +2,7 @@
 //!
 //! * No text is an error, because any may be pasted from a line. A condition or a step with a mistake is read as terms,
 //!   and the mistake becomes a hint.
-//! * Whatever else a text means, it also finds the lines that contain it.
+//! * Whatever else a text without steps means, it also finds the lines that contain it.
 //! * [`Syntax::Words`] gives a link without a syntax number the meaning that it had when it was made.
 
 mod clause;
@@ -77,13 +77,13 @@ pub(super) struct Search {
 }
 
 impl Search {
-    /// Reads `q` and `syntax`.
+    /// Reads `q`, `syntax` and `zone`.
     pub(super) fn from_params(params: &Params) -> Search {
         let syntax = if params.get("syntax") == Some("1") { Syntax::Words } else { Syntax::Terms };
-        Search::parse(params.get("q").unwrap_or_default(), syntax)
+        Search::parse(params.get("q").unwrap_or_default(), syntax, params.zone().unwrap_or_default())
     }
 
-    fn parse(whole: &str, syntax: Syntax) -> Search {
+    fn parse(whole: &str, syntax: Syntax, zone: Option<DefaultZone>) -> Search {
         let text = &whole[..whole.floor_char_boundary(MAX_BYTES)];
         let mut search = Search { text: text.to_owned(), ..Search::default() };
         if text.len() < whole.len() {
@@ -98,7 +98,9 @@ impl Search {
         }
 
         let (words, unquoted) = split_words(first);
-        let condition = OPERATOR.is_match(&unquoted).then(|| compile_condition(first));
+        // As a condition, `-status=200` would compare a negative number.
+        let is_negated = syntax == Syntax::Terms && terms::after_negation(first.trim_start()).is_some();
+        let condition = (OPERATOR.is_match(&unquoted) && !is_negated).then(|| compile_condition(first));
         let is_plain = syntax == Syntax::Words && !unquoted.split(' ').any(|token| token == "|");
         let clause = match condition {
             Some(Ok((condition, warnings))) => {
@@ -122,7 +124,12 @@ impl Search {
                 clause
             }
         };
-        search.pasted = Some(Pasted::new(first.trim(), &clause));
+
+        let is_typed = match clause {
+            Clause::Condition(_) => syntax == Syntax::Words || search.steps.is_some(),
+            _ => search.steps.is_some() && !clause.is_words(),
+        };
+        search.pasted = (!is_typed).then(|| Pasted::new(first.trim(), &clause, zone));
         search.clause = Some(clause);
         search
     }
@@ -220,7 +227,8 @@ impl Search {
                 (None, None) => SearchKind::Words,
             },
             expression: self.clause.as_ref().map(ToString::to_string),
-            includes_text: self.clause.as_ref().is_some_and(|clause| !clause.is_words()),
+            includes_text: self.pasted.is_some()
+                && self.clause.as_ref().is_some_and(|clause| !clause.is_words()),
             warnings: self.warnings.clone(),
         }
     }

@@ -264,6 +264,7 @@ fn archived_lines_look_like_live_ones_and_are_found_as_their_server_has_logged_t
         "2026-01-27T16:47:03Z INFO Calling tool push with arguments: {}",
         "2026-01-27T16:47:04Z ERROR Error calling tool 'push'",
         "2026-01-27T16:47:04Z INFO Tool 'push' failed after 66ms: no key",
+        "INFO without a time",
     ];
     let dir = test_dir();
     let page = run(dir.path(), file_source(), json!({ "history": "archive" }));
@@ -272,7 +273,7 @@ fn archived_lines_look_like_live_ones_and_are_found_as_their_server_has_logged_t
 
     let live = Vec::from_iter(live_lines(events).take(lines.len()).map(|line| line["text"].clone()));
     wait_until("the archive", || page.texts(RANGE).len() >= lines.len());
-    assert_eq!(live[..], page.texts(RANGE)[..lines.len()]);
+    assert_eq!(live[..], page.texts(&format!("{RANGE}&server=remote"))[..lines.len()]);
     for (line, shown) in lines.iter().zip(live) {
         assert_eq!(json!(page.texts(&format!("{RANGE}&q={line}"))), json!([shown]), "{line}");
     }

@@ -155,6 +155,7 @@ fn a_download_has_whole_masked_records_and_says_what_it_lacks() {
     assert!(text.ends_with("INFO line 1499 password=********\n") && text.lines().count() == 1501);
     let export = page.get_text("download?format=ndjson&level=INFO&q=NOT 1499");
     assert!(export.lines().count() == 1499 && !export.contains("hunter"));
+    assert!(export.lines().all(|line| serde_json::from_str::<Value>(line).unwrap()["deployment"] == "a.log"));
 
     write_file(
         dir.path(),
@@ -165,6 +166,47 @@ fn a_download_has_whole_masked_records_and_says_what_it_lacks() {
     for format in ["text", "ndjson"] {
         let text = page.get_text(&format!("download?format={format}"));
         assert!(text.lines().next_back().unwrap().contains("this download is incomplete"));
+    }
+}
+
+#[test]
+#[ignore = "needs curl"]
+fn searches_find_the_same_lines_in_a_rotated_log_and_in_its_export() {
+    let dir = test_dir();
+    write_file(
+        dir.path(),
+        "a.log.1",
+        "2026-03-01T10:00:01Z WARNING a disk full\n2026-03-01T10:15:01Z INFO b user=bob status=200\n",
+    );
+    write_file(
+        dir.path(),
+        "a.log",
+        "2026-03-01T10:15:01Z INFO c user=bobby status=500\n2026-03-01T10:30:01Z CRITICAL d\n",
+    );
+    write_file(dir.path(), "export.ndjson", open(dir.path(), "./a.log*").get_text("download?format=ndjson"));
+
+    for input in ["./a.log*", "export.ndjson"] {
+        let page = open(dir.path(), input);
+        for (search, expected) in [
+            ("", "abcd"),
+            ("WARNING OR critical", "ad"),
+            ("ERROR|WARNING", "a"),
+            ("-WARNING", "bcd"),
+            ("\"WARNING a disk\"", "a"),
+            ("WARNING -\"disk full\"", ""),
+            ("-status=200", "acd"),
+            ("-user=bob", "acd"),
+            ("10:00:01", "a"),
+            ("19:30:01.000&zone=Asia/Tokyo", "d"),
+            ("2025-01-01T10:00:01Z", ""),
+        ] {
+            let found = page.texts(&format!("q={search}"));
+            assert_eq!(
+                String::from_iter(found.iter().map(|text| &text[..1])),
+                expected,
+                "{search} in {input}"
+            );
+        }
     }
 }
 

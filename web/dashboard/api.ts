@@ -1,5 +1,6 @@
 // Requests to mcpp. Their paths are relative, so the page works under any base path.
 
+import { zone } from "../shared/zone";
 import type { Problem } from "./protocol";
 
 export type Query = Record<string, string | string[] | number | boolean | undefined>;
@@ -41,7 +42,8 @@ export function setProxyUser(user?: string): void {
 
 /** The page's own path may lack its last slash. */
 export function address(path: string, query: Query): string {
-  const text = encode(query);
+  // A search may have a time that is copied from the page.
+  const text = encode({ zone: query.q && zone, ...query });
   return `${location.origin}${location.pathname.replace(/\/([^/]*\.html)?$/, "")}/api/${path}${text && `?${text}`}`;
 }
 

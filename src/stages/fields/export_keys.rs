@@ -6,6 +6,7 @@
 use super::key_aliases::{KeyRole, role};
 use crate::event::Level;
 use crate::event::json::{self, JsonMember, JsonType};
+use crate::lexer::export_line::SEQUENCE_KEY;
 
 /// The leading keys of an exported line, in order; see `text/ndjson.rs`.
 const KEY_ORDER: [&[u8]; 14] = [
@@ -80,7 +81,11 @@ fn parse_header<'a>(
 /// Whether a document is an exported record. `is_file`: the source is not a container.
 pub fn is_export(text: &[u8], members: &[(JsonMember, Option<KeyRole>)], is_file: bool) -> bool {
     let head = parse_header(text, &mut members.iter().map(|(m, _)| m));
-    head.is_some_and(|head| head.has_time && (head.has_origin || is_file && !head.has_stray_alias))
+    let is_archived =
+        || is_file && members.iter().any(|(m, _)| &text[m.key.0..m.key.1] == SEQUENCE_KEY.as_bytes());
+    head.is_some_and(|head| {
+        (head.has_time || is_archived()) && (head.has_origin || is_file && !head.has_stray_alias)
+    })
 }
 
 /// Whether a line matches the export format, even without a timestamp or origin.

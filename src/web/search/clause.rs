@@ -9,11 +9,31 @@ use super::line_text::LineText;
 use crate::expr::{EvalScratch, Expr};
 use crate::lexer::search_terms::SearchTerms;
 
+/// Numbers of up to this length occur in the times of many lines.
+const SHORT_NUMBER: usize = 5;
+
+/// The length of a container's short id. No key of an export is as long.
+const SHORT_ID: usize = 12;
+
+/// Decides where besides a line's text an exact text is searched.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Shape {
+    /// Nowhere.
+    ShortNumber,
+    /// In the server's own line. An exported one has words of mcpp, and ids.
+    Word,
+    /// In any raw line.
+    Token,
+    /// Also across the columns of a row.
+    Phrase,
+}
+
 /// A text in any case, whose blanks match any white space.
 #[derive(Clone)]
 pub(super) struct Phrase {
     pub(super) text: String,
     pub(super) finder: Regex,
+    shape: Shape,
 }
 
 impl Phrase {
@@ -27,12 +47,37 @@ impl Phrase {
         }
 
         let finder = RegexBuilder::new(&pattern).case_insensitive(true).build();
-        Phrase { text: text.to_owned(), finder: finder.expect("a short literal is a valid pattern") }
+        let shape = match text {
+            _ if text.len() <= SHORT_NUMBER && text.bytes().all(|byte| byte.is_ascii_digit()) => {
+                Shape::ShortNumber
+            }
+            _ if text.chars().all(char::is_alphanumeric) && text.len() < SHORT_ID => Shape::Word,
+            _ if text.contains(char::is_whitespace) => Shape::Phrase,
+            _ => Shape::Token,
+        };
+        Phrase { shape, text: text.to_owned(), finder: finder.expect("a short literal is a valid pattern") }
+    }
+
+    /// The same text, but not as a part of a longer word.
+    pub(super) fn into_whole_word(self) -> Phrase {
+        let pattern = format!(r"(?i)(?-u:\b{{start-half}}){}(?-u:\b{{end-half}})", self.finder);
+        Phrase { finder: super::pattern(&pattern), ..self }
+    }
+
+    /// Like [`Phrase::is_in`], and also in the line's header.
+    pub(super) fn is_anywhere_in(&self, line: &LineText<'_>) -> bool {
+        let is_in_header = || match self.shape {
+            Shape::ShortNumber => false,
+            Shape::Word => !line.is_exported() && self.finder.is_match(line.raw()),
+            Shape::Token => self.finder.is_match(line.raw()),
+            Shape::Phrase => self.finder.is_match(line.raw()) || line.row_has(&self.finder),
+        };
+        self.is_in(line) || is_in_header()
     }
 
     /// Whether a line has it, or has it as its level.
     pub(super) fn is_in(&self, line: &LineText<'_>) -> bool {
-        line.level().is_some_and(|level| self.text.eq_ignore_ascii_case(level)) || line.has(&self.finder)
+        line.level_names().any(|level| self.text.eq_ignore_ascii_case(level)) || line.has(&self.finder)
     }
 }
 
@@ -42,6 +87,8 @@ pub(super) enum Clause {
     Any(Vec<Clause>),
     Not(Box<Clause>),
     Text(Phrase),
+    /// It may also be in the line's header.
+    Quoted(Phrase),
     /// It matches a part of a line, or all of its level.
     Pattern(Regex),
     Condition(Expr),
@@ -73,13 +120,14 @@ impl Clause {
             Clause::Any(parts) => parts.iter().any(|part| part.matches(line, scratch)),
             Clause::Not(part) => !part.matches(line, scratch),
             Clause::Text(phrase) => phrase.is_in(line),
+            Clause::Quoted(phrase) => phrase.is_anywhere_in(line),
             Clause::Pattern(finder) => {
                 // `ERROR.*disk` spans the level and the message, while `rr` must not find all errors.
                 let starts_in_level = |level: &str| {
                     let text = [level, line.shown()].join(" ");
                     finder.find(&text).is_some_and(|found| found.start() == 0 && found.len() >= level.len())
                 };
-                line.has(finder) || line.level().is_some_and(starts_in_level)
+                line.has(finder) || line.level_names().any(starts_in_level)
             }
             Clause::Condition(condition) => condition.eval(event.batch, event.index, scratch),
             Clause::Field(term) => {
@@ -93,7 +141,7 @@ impl Clause {
         match self {
             Clause::All(parts) | Clause::Any(parts) => parts.iter().flat_map(Clause::finders).collect(),
             Clause::Not(_) | Clause::Condition(_) => Vec::new(),
-            Clause::Text(phrase) => vec![&phrase.finder],
+            Clause::Text(phrase) | Clause::Quoted(phrase) => vec![&phrase.finder],
             Clause::Pattern(finder) => vec![finder],
             Clause::Field(term) => {
                 term.value.iter().chain([&term.written]).map(|phrase| &phrase.finder).collect()
@@ -107,7 +155,7 @@ impl Clause {
             Clause::All(parts) => SearchTerms::all(parts.iter().map(Clause::index_terms)),
             Clause::Any(parts) => SearchTerms::any(parts.iter().map(Clause::index_terms)),
             Clause::Not(_) => SearchTerms::default(),
-            Clause::Text(phrase) => index_terms::of_shown(&phrase.text),
+            Clause::Text(phrase) | Clause::Quoted(phrase) => index_terms::of_shown(&phrase.text),
             Clause::Pattern(finder) => {
                 SearchTerms::of_pattern(finder.as_str()).map_words(index_terms::of_shown)
             }
@@ -122,7 +170,7 @@ impl Clause {
     pub(super) fn is_words(&self) -> bool {
         match self {
             Clause::All(parts) => parts.iter().all(Clause::is_words),
-            other => matches!(other, Clause::Text(_)),
+            other => matches!(other, Clause::Text(_) | Clause::Quoted(_)),
         }
     }
 
@@ -132,7 +180,7 @@ impl Clause {
             Clause::All(parts) | Clause::Any(parts) => parts.iter().any(|part| part.has_text(test)),
             Clause::Not(part) => part.has_text(test),
             Clause::Text(phrase) => test(&phrase.text),
-            Clause::Pattern(_) | Clause::Condition(_) | Clause::Field(_) => false,
+            Clause::Quoted(_) | Clause::Pattern(_) | Clause::Condition(_) | Clause::Field(_) => false,
         }
     }
 
@@ -149,7 +197,9 @@ impl fmt::Display for Clause {
             Clause::All(parts) => f.write_str(&joined(parts, " AND ")),
             Clause::Any(parts) => f.write_str(&joined(parts, " OR ")),
             Clause::Not(part) => write!(f, "NOT {}", part.to_operand()),
-            Clause::Text(phrase) => write!(f, "\"{}\"", phrase.text.replace('"', "\\\"")),
+            Clause::Text(phrase) | Clause::Quoted(phrase) => {
+                write!(f, "\"{}\"", phrase.text.replace('"', "\\\""))
+            }
             Clause::Pattern(finder) => write!(f, "/{finder}/"),
             Clause::Condition(condition) => f.write_str(condition.as_str()),
             Clause::Field(term) => f.write_str(term.condition.as_str()),

@@ -4,6 +4,7 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
+use super::line_text::PYTHON_LEVELS;
 use super::pattern;
 use crate::lexer::search_terms::SearchTerms;
 
@@ -17,7 +18,11 @@ static DURATION: LazyLock<Regex> = LazyLock::new(|| pattern(r"(?i)^(?:\d{0,3}\.?
 static COMPARISON: LazyLock<Regex> = LazyLock::new(|| pattern(r"[\w.]+ (?:[!<>=]=|in \[)"));
 
 pub(super) fn of_shown(text: &str) -> SearchTerms {
-    let own = ADDED.split(text).filter(|piece| !DURATION.is_match(piece));
+    let own = ADDED.split(text).filter(|piece| !DURATION.is_match(piece) && !is_in_level(piece));
     let comparisons = COMPARISON.find_iter(text).map(|found| found.as_str());
     SearchTerms::all(own.chain(comparisons).map(|piece| SearchTerms::of_text(piece, true)))
+}
+
+fn is_in_level(piece: &str) -> bool {
+    PYTHON_LEVELS.iter().any(|(_, name)| name.contains(&piece.to_uppercase()))
 }

@@ -5,10 +5,13 @@ use std::cell::OnceCell;
 
 use regex::Regex;
 
-use crate::event::{Event, Field, RowFlags, Span};
+use crate::event::{Event, Field, Level, RowFlags, Span};
 use crate::fleet::snapshot::log_line::{field_text, text_of};
 use crate::text::human::clean;
 use crate::web::server_name::server_name;
+
+/// The spellings that people search for, although neither the page nor an export has them.
+pub(super) const PYTHON_LEVELS: [(Level, &str); 2] = [(Level::Warn, "WARNING"), (Level::Fatal, "CRITICAL")];
 
 pub(super) struct LineText<'a> {
     pub(super) event: Event<'a>,
@@ -30,8 +33,11 @@ impl<'a> LineText<'a> {
                 .is_some_and(|name| finder.is_match(&String::from_utf8_lossy(name)))
     }
 
-    pub(super) fn level(&self) -> Option<&'static str> {
-        self.event.row().level.map(|level| level.as_str())
+    /// Its level, and the spelling of Python's if that differs.
+    pub(super) fn level_names(&self) -> impl Iterator<Item = &'static str> {
+        let level = self.event.row().level;
+        let python = PYTHON_LEVELS.iter().find(|(own, _)| Some(*own) == level).map(|(_, name)| *name);
+        level.map(Level::as_str).into_iter().chain(python)
     }
 
     /// The record as it was read, with its header.
@@ -44,9 +50,11 @@ impl<'a> LineText<'a> {
         self.event.row().flags.has(RowFlags::EXTRACTED)
     }
 
-    /// The row of the page, after its time.
-    pub(super) fn to_row(&self) -> String {
-        [&server_name(&self.event), self.level().unwrap_or_default(), self.shown()].join(" ")
+    /// Whether the row of the page has a match after its time.
+    pub(super) fn row_has(&self, finder: &Regex) -> bool {
+        let server = server_name(&self.event);
+        let mut levels = self.level_names().chain(self.event.row().level.is_none().then_some(""));
+        levels.any(|level| finder.is_match(&[&server, level, self.shown()].join(" ")))
     }
 
     pub(super) fn shown(&self) -> &str {

@@ -10,23 +10,19 @@ use regex::Regex;
 use super::clause::{Clause, Phrase};
 use super::line_text::LineText;
 use super::{index_terms, pattern};
-use crate::event::{Level, NO_TIME, SECOND};
+use crate::event::time_resolution::DefaultZone;
+use crate::event::{DAY, HOUR, Level, MINUTE, NO_TIME, Nanos, SECOND};
 use crate::lexer::search_terms::SearchTerms;
+use crate::lexer::timestamp::parse_rfc3339;
 
-/// Numbers of up to this length occur in the times of many lines.
-const SHORT_NUMBER: usize = 5;
-
-/// The length of a container's short id. No key of an export is as long.
-const SHORT_ID: usize = 12;
-
-/// The offsets of all time zones are multiples of this many seconds.
-const ZONE_STEP: i64 = 900;
+/// The offsets of all time zones are multiples of this.
+const ZONE_STEP: Nanos = 15 * MINUTE;
 
 /// A time of day, with any date before it and any zone after it.
 static TIME: LazyLock<Regex> = LazyLock::new(|| {
     pattern(
-        r"(?x) (?: [0-9/.-]+[T\ ] | [0-9]+/[A-Za-z]{3}/[0-9]+: | [A-Z][a-z]{2}\ +[0-9]+\x20 )?
-        [0-9]{1,2} : (?<minute>[0-5][0-9]) : (?<second>[0-5][0-9]) (?:[.,][0-9]+)? (?: Z | \ ?[+-][0-9]{2}:?[0-9]{2} )?",
+        r"(?x) (?: (?<date>[0-9/.-]+)[T\ ] | [0-9]+/[A-Za-z]{3}/[0-9]+: | [A-Z][a-z]{2}\ +[0-9]+\x20 )?
+        (?<clock> [0-9]{1,2}:[0-5][0-9]:[0-5][0-9] ) (?:[.,](?<fraction>[0-9]+))? (?: Z | \ ?[+-][0-9]{2}:?[0-9]{2} )?",
     )
 });
 
@@ -40,49 +36,31 @@ static HEADER: LazyLock<Regex> = LazyLock::new(|| {
     )
 });
 
+/// The parts would lose this sign.
+static NEGATED_GROUP: LazyLock<Regex> = LazyLock::new(|| pattern(r#"(?:^| )[-!]["(]\w"#));
+
 static SEPARATOR: LazyLock<Regex> = LazyLock::new(|| pattern(r#"\\.|[\s\[\](){}",:|=]"#));
 
 #[derive(Clone)]
 pub(super) struct Pasted {
     whole: Phrase,
-    shape: Shape,
     parts: Option<Parts>,
-}
-
-/// Decides where besides a line's text the pasted text is searched.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Shape {
-    /// Nowhere.
-    ShortNumber,
-    /// In the server's own line. An exported one has words of mcpp, and ids.
-    Word,
-    /// In any raw line.
-    Token,
-    /// Also across the columns of a row.
-    Phrase,
 }
 
 /// The content of a text with a header.
 #[derive(Clone)]
 struct Parts {
-    /// Its time, as far as that is the same in all zones.
-    second: Option<i64>,
+    time: Option<PastedTime>,
     words: Vec<Phrase>,
 }
 
 impl Pasted {
-    /// `clause` is the text's other meaning.
-    pub(super) fn new(text: &str, clause: &Clause) -> Pasted {
-        let shape = match text {
-            _ if text.len() <= SHORT_NUMBER && text.bytes().all(|byte| byte.is_ascii_digit()) => {
-                Shape::ShortNumber
-            }
-            _ if text.chars().all(char::is_alphanumeric) && text.len() < SHORT_ID => Shape::Word,
-            _ if text.contains(char::is_whitespace) => Shape::Phrase,
-            _ => Shape::Token,
-        };
-        let parts = Parts::new(text).filter(|_| !matches!(clause, Clause::Condition(_)));
-        Pasted { whole: Phrase::new(text), shape, parts }
+    /// `clause` is the text's other meaning, and `zone` the browser's.
+    pub(super) fn new(text: &str, clause: &Clause, zone: Option<DefaultZone>) -> Pasted {
+        let is_typed =
+            matches!(clause, Clause::Condition(_) | Clause::Quoted(_)) || NEGATED_GROUP.is_match(text);
+        let parts = Parts::new(text, zone).filter(|_| !is_typed);
+        Pasted { whole: Phrase::new(text), parts }
     }
 
     pub(super) fn finder(&self) -> &Regex {
@@ -90,14 +68,7 @@ impl Pasted {
     }
 
     pub(super) fn matches(&self, line: &LineText<'_>) -> bool {
-        let finder = self.finder();
-        let is_found = match self.shape {
-            Shape::ShortNumber => false,
-            Shape::Word => !line.is_exported() && finder.is_match(line.raw()),
-            Shape::Token => finder.is_match(line.raw()),
-            Shape::Phrase => finder.is_match(line.raw()) || finder.is_match(&line.to_row()),
-        };
-        is_found || line.has(finder) || self.parts.as_ref().is_some_and(|parts| parts.are_in(line))
+        self.whole.is_anywhere_in(line) || self.parts.as_ref().is_some_and(|parts| parts.are_in(line))
     }
 
     pub(super) fn index_terms(&self) -> SearchTerms {
@@ -108,33 +79,69 @@ impl Pasted {
 }
 
 impl Parts {
-    fn new(text: &str) -> Option<Parts> {
-        let second = TIME.captures(text).and_then(|time| {
-            Some((time["minute"].parse::<i64>().ok()? * 60 + time["second"].parse::<i64>().ok()?) % ZONE_STEP)
-        });
+    fn new(text: &str, zone: Option<DefaultZone>) -> Option<Parts> {
+        let time = PastedTime::find(text, zone);
         let content = KEY.replace_all(&TIME.replace_all(text, " "), " ").into_owned();
         let words = SEPARATOR.split(&content).filter(|word| word.contains(char::is_alphanumeric));
         let words = Vec::from_iter(words.map(Phrase::new));
 
-        let has_header = second.is_some() || words.len() > 1 && HEADER.is_match(text);
-        has_header.then_some(Parts { second, words })
+        let has_header = time.is_some() || words.len() > 1 && HEADER.is_match(text);
+        has_header.then_some(Parts { time, words })
     }
 
     fn are_in(&self, line: &LineText<'_>) -> bool {
         let row = line.event.row();
         let mut times = [row.timestamp, row.engine_time].into_iter().filter(|time| *time != NO_TIME);
-        let is_candidate = match self.second {
-            Some(second) => times.any(|time| (time / SECOND).rem_euclid(ZONE_STEP) == second),
+        let is_candidate = match &self.time {
+            Some(pasted) => times.any(|time| pasted.fits(time, !self.words.is_empty())),
             None => line.is_exported(),
         };
 
         let has = |word: &Phrase| {
             word.is_in(line)
                 || level_of(word).is_some_and(|level| Some(level) == row.level)
-                || self.second.is_some()
-                    && [line.raw(), &line.to_row()].iter().any(|text| word.finder.is_match(text))
+                || self.time.is_some() && (word.finder.is_match(line.raw()) || line.row_has(&word.finder))
         };
         is_candidate && self.words.iter().all(has)
+    }
+}
+
+/// A time in an unknown zone.
+#[derive(Clone)]
+struct PastedTime {
+    /// The start of its date in UTC.
+    day: Option<Nanos>,
+    of_day: Nanos,
+    /// The value of its last digit, down to a millisecond.
+    precision: Nanos,
+    browser_zone: Option<DefaultZone>,
+}
+
+impl PastedTime {
+    fn find(text: &str, browser_zone: Option<DefaultZone>) -> Option<PastedTime> {
+        let found = TIME.captures(text)?;
+        let fraction = found.name("fraction").map_or("", |digits| &digits.as_str()[..digits.len().min(3)]);
+        Some(PastedTime {
+            day: found
+                .name("date")
+                .and_then(|date| parse_rfc3339(format!("{}T00:00:00Z", date.as_str()).as_bytes())),
+            of_day: parse_rfc3339(format!("2000-01-01T{:0>8}.{fraction}0Z", &found["clock"]).as_bytes())?
+                % DAY,
+            precision: SECOND / 10_i64.pow(fraction.len() as u32),
+            browser_zone,
+        })
+    }
+
+    /// Only words can tell the line apart from those that have the time in some other zone.
+    fn fits(&self, time: Nanos, has_words: bool) -> bool {
+        let is_same =
+            |time: Nanos, period| time.saturating_sub(self.of_day).rem_euclid(period) < self.precision;
+        let is_near = self
+            .day
+            .is_none_or(|day| time.abs_diff(day.saturating_add(self.of_day)) < (15 * HOUR).unsigned_abs());
+        let is_in_known_zone =
+            || is_same(time, DAY) || self.browser_zone.is_some_and(|zone| is_same(zone.to_local(time), DAY));
+        is_near && is_same(time, ZONE_STEP) && (has_words || is_in_known_zone())
     }
 }
 

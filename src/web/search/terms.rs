@@ -99,7 +99,7 @@ impl Parser {
         let found = TERM.captures(text).expect("any word is a term");
         let written = found[0].trim_end();
         let special = if let Some(text) = found.name("quoted") {
-            Some(Clause::Text(Phrase::new(&unquoted(text.as_str()))))
+            Some(Clause::Quoted(Phrase::new(&unquoted(text.as_str()))))
         } else if let Some(pattern) = found.name("pattern") {
             self.slashed_pattern(pattern.as_str())
         } else {
@@ -163,7 +163,7 @@ impl Parser {
 }
 
 /// `-32602` and `--force` are words.
-fn after_negation(text: &str) -> Option<&str> {
+pub(super) fn after_negation(text: &str) -> Option<&str> {
     let starts_term =
         |rest: &&str| rest.starts_with(|first: char| first.is_alphabetic() || "\"'“/(".contains(first));
     text.strip_prefix("NOT ").map(str::trim_start).or(text.strip_prefix(['-', '!']).filter(starts_term))
@@ -216,11 +216,12 @@ fn field(found: &Captures<'_>, written: &str) -> Option<Clause> {
         None => value.split('|').collect(),
     };
 
+    let written = Phrase::new(written).into_whole_word();
     let to_clause = |value: &str| {
         let (text, is_in_line) = to_condition(&found["name"], operator, value);
         let (condition, _) = compile_condition(&text).ok()?;
         let value = is_in_line.then(|| Phrase::new(&unquoted(value)));
-        Some(Clause::Field(Box::new(FieldTerm { condition, written: Phrase::new(written), value })))
+        Some(Clause::Field(Box::new(FieldTerm { condition, written: written.clone(), value })))
     };
     values.into_iter().map(to_clause).collect::<Option<_>>().map(Clause::any)
 }

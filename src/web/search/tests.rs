@@ -1,7 +1,7 @@
 use super::*;
 
 fn read(text: &str) -> SearchReading {
-    Search::parse(text, Syntax::Terms).describe()
+    Search::parse(text, Syntax::Terms, None).describe()
 }
 
 #[test]
@@ -52,7 +52,7 @@ fn the_first_syntax_has_only_words_and_conditions() {
         ("ERROR|WARN", "/ERROR|WARN/"),
         ("user=bob", r#"lower(user) == "bob""#),
     ] {
-        assert_eq!(Search::parse(text, Syntax::Words).describe().expression.unwrap(), expected);
+        assert_eq!(Search::parse(text, Syntax::Words, None).describe().expression.unwrap(), expected);
     }
 }
 
@@ -76,7 +76,7 @@ proptest::proptest! {
     fn any_text_has_a_meaning_and_is_found_in_itself(
         text in r#"(where |stats |count\(\)|level|head 1|OR|NOT|[ \t"'`|=<:/*.!()\[\]\\é😀a1-]){0,12}"#,
     ) {
-        let search = Search::parse(&text, Syntax::Terms);
+        let search = Search::parse(&text, Syntax::Terms, None);
         for [start, end] in search.warnings.iter().filter_map(|warning| warning.span) {
             assert!(start <= end && end <= text.encode_utf16().count());
         }

@@ -23,7 +23,11 @@ function toText(entry: Entry): string {
 
 async function readWhole(lines: Line[], selection: Query): Promise<string> {
   const cursors = lines.map(cursorOf);
-  const response = await request("download", { ...selection, zone, first: cursors[0], last: cursors.at(-1) }, {});
+  const response = await request(
+    "download",
+    { ...selection, zone, since: lines[0]?.time, until: lines.at(-1)?.time, first: cursors[0], last: cursors.at(-1) },
+    {},
+  );
   if (Number(response.headers.get("mcpp-records")) < lines.length) throw "the history lacks some of them";
   return response.text();
 }
