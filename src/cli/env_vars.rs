@@ -20,10 +20,12 @@ use clap::error::{ContextKind, ContextValue, Error, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
 /// The shared input flags that have a command's own variable, by command.
-const OWN_INPUT_FLAGS: [(&str, &str); 7] = [
+const OWN_INPUT_FLAGS: [(&str, &str); 9] = [
     ("logs", "zone threads"),
     ("analyze query", "file"),
     ("query", "where"),
+    ("dashboard", "file desktop since until as timezone date-order no-unwrap no-seek"),
+    ("dashboard", "message-field time-field level-field server-field"),
     ("doctor metrics test", "until where utc zone as timezone date-order no-unwrap threads quiet"),
     ("metrics test", "file desktop"),
     ("test", "since all label project"),

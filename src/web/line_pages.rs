@@ -19,12 +19,9 @@ use super::protocol::Lines;
 use super::read_queue::Stop;
 use super::search::Search;
 use super::state::WebState;
-use crate::event::{Batch, Event, EventId, MINUTE, Nanos, unix_now};
+use crate::event::{Batch, Event, EventId, HOUR, MINUTE, Nanos, unix_now};
 
 const MAX_LINES: usize = 1000;
-
-/// The factor by which a window grows: a minute, an hour, and then days.
-const WINDOW_GROWTH: Nanos = 60;
 
 /// The lines to find.
 #[derive(Clone)]
@@ -76,6 +73,13 @@ impl<T: Send + 'static> LineCollector for Page<T> {
     }
 }
 
+/// The next window: a minute, an hour, and then days. An archive's grows slowly, because its index makes a window
+/// without matches cheap, while one with a month of matches is not.
+fn widen(window: Nanos, source: &Source) -> Nanos {
+    let factor = if matches!(source, Source::Archive(_)) && window >= HOUR { 4 } else { 60 };
+    window.saturating_mul(factor)
+}
+
 fn read_page<T: Clone + Send + 'static>(
     history: &History,
     request: &PageRequest<T>,
@@ -117,14 +121,8 @@ fn read_page<T: Clone + Send + 'static>(
                 notes.losses.first().map_or("the read has ended early", String::as_str),
             ));
         }
-        // Without any line, the selection is too rare for the next window.
-        let is_rare = page.older.is_empty()
-            && page.newer.is_empty()
-            && back.max(ahead) > first_window
-            && history.is_indexed();
-        let growth = if is_rare { Nanos::MAX } else { WINDOW_GROWTH };
-        back = back.saturating_mul(if lacks_older { growth } else { 1 });
-        ahead = ahead.saturating_mul(if lacks_newer { growth } else { 1 });
+        back = if lacks_older { widen(back, &history.source) } else { back };
+        ahead = if lacks_newer { widen(ahead, &history.source) } else { ahead };
     }
 }
 

@@ -21,7 +21,7 @@ use crate::wording::count;
 /// Reading starts this much earlier, so that a window does not begin inside a traceback.
 const LEAD: Nanos = 10 * SECOND;
 
-/// The records of one time keep their order if at most this many other times are among them.
+/// The records of one time keep their order if at most half this many other times are among them.
 const COUNTED_TIMES: usize = 64;
 
 /// Receives the lines of a read, in no order of batches.
@@ -66,7 +66,7 @@ struct ScanState<C> {
 struct LogPlace {
     /// The time that a record without one inherits.
     time: Nanos,
-    /// The number of records at each of the latest times.
+    /// The number of records at each of the nearest times.
     counts: BTreeMap<Nanos, u64>,
 }
 
@@ -75,7 +75,13 @@ impl LogPlace {
     /// in each sorted copy of a log service's export.
     fn next_number(&mut self) -> u64 {
         if self.counts.len() > COUNTED_TIMES && !self.counts.contains_key(&self.time) {
-            self.counts.pop_first();
+            // The clock may have been set back.
+            let is_earlier = self.counts.range(self.time..).nth(COUNTED_TIMES / 2).is_some();
+            if is_earlier {
+                self.counts.pop_last()
+            } else {
+                self.counts.pop_first()
+            };
         }
         let count = self.counts.entry(self.time).or_default();
         *count += 1;

@@ -4,11 +4,12 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use super::archive::MAX_CLOCK_LEAD;
 use super::protocol::OpenFiles;
 use crate::analyze::report::Timestamp;
 use crate::config::{Diags, Settings};
 use crate::event::reducer::{AnyAggregate, Reducer};
-use crate::event::{Batch, MINUTE, NO_TIME, Nanos, RowFlags, Schema};
+use crate::event::{Batch, MINUTE, NO_TIME, Nanos, RowFlags, Schema, unix_now};
 use crate::input::backlog_limit::Dependence;
 use crate::lexer::search_terms::SearchTerms;
 use crate::output::{SendError, SummarySink};
@@ -47,6 +48,7 @@ impl Reducer for Survey {
 
     fn absorb(&self, (): &mut (), batch: &Batch) {
         let mut facts = self.facts();
+        let horizon = unix_now() + MAX_CLOCK_LEAD;
         let mut latest = batch.previous_time;
         for row in batch.rows.iter().filter(|row| row.alive() && !row.flags.has(RowFlags::EMITTED)) {
             let is_foreign = !row.flags.has(RowFlags::EXTRACTED);
@@ -54,7 +56,9 @@ impl Reducer for Survey {
             facts.has_foreign |= is_foreign && !row.flags.has(RowFlags::DAMAGED);
 
             if let Some(time) = [row.engine_time, row.timestamp].into_iter().find(|time| *time != NO_TIME) {
-                facts.times.add(time.max(0));
+                if time < horizon {
+                    facts.times.add(time.max(0));
+                }
                 facts.has_disorder |= is_foreign && time < latest.saturating_sub(MINUTE);
                 latest = latest.max(time);
             }
@@ -101,7 +105,7 @@ impl Recording {
         OpenFiles { title: self.title.clone(), last: self.times().map(|(_, last)| Timestamp(last)) }
     }
 
-    /// The first and the last time at mcpp's start.
+    /// The first and the last time at mcpp's start, without those of the future.
     pub(super) fn times(&self) -> Option<(Nanos, Nanos)> {
         self.facts.times.0
     }

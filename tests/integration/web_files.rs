@@ -197,6 +197,10 @@ fn searches_find_the_same_lines_in_a_rotated_log_and_in_its_export() {
             ("-status=200", "acd"),
             ("-user=bob", "acd"),
             ("10:00:01", "a"),
+            ("10:00:01 OR 10:30:01", "ad"),
+            ("NOT 10:15", "ad"),
+            ("-(disk full)", "bcd"),
+            ("level:warn,fatal", "ad"),
             ("19:30:01.000&zone=Asia/Tokyo", "d"),
             ("2025-01-01T10:00:01Z", ""),
         ] {
@@ -226,4 +230,12 @@ fn input_that_the_page_cannot_show_is_refused_with_a_remedy() {
             .assert_code(code)
             .assert_stderr_contains(message);
     }
+}
+
+#[test]
+fn the_variables_of_other_commands_name_no_files() {
+    let command = ["FILE", "DESKTOP", "SINCE", "TIMEZONE", "NO_SEEK", "TIME_FIELD"]
+        .iter()
+        .fold(mcpp(["dashboard"]), |command, name| command.env(format!("MCPP_{name}").as_str(), "1"));
+    command.output().assert_code(2).assert_stderr_contains("needs a terminal");
 }

@@ -57,8 +57,9 @@ struct Parts {
 impl Pasted {
     /// `clause` is the text's other meaning, and `zone` the browser's.
     pub(super) fn new(text: &str, clause: &Clause, zone: Option<DefaultZone>) -> Pasted {
-        let is_typed =
-            matches!(clause, Clause::Condition(_) | Clause::Quoted(_)) || NEGATED_GROUP.is_match(text);
+        let is_typed = matches!(clause, Clause::Condition(_) | Clause::Not(_))
+            || matches!(clause, Clause::Quoted(phrase) if phrase.text != text)
+            || NEGATED_GROUP.is_match(text);
         let parts = Parts::new(text, zone).filter(|_| !is_typed);
         Pasted { whole: Phrase::new(text), parts }
     }

@@ -14,7 +14,8 @@ use regex::{Captures, Regex, RegexBuilder};
 
 use super::clause::{Clause, FieldTerm, Phrase};
 use super::{compile_condition, pattern, quoted};
-use crate::event::Level;
+use crate::config::suggest::near_miss;
+use crate::event::{Field, Level};
 use crate::web::problem::Problem;
 
 const MAX_DEPTH: usize = 16;
@@ -41,6 +42,10 @@ static PATTERN_SIGN: LazyLock<Regex> =
 
 /// A word with a wildcard, or with a placeholder of an error's pattern. Several asterisks are a masked secret.
 static WILDCARD: LazyLock<Regex> = LazyLock::new(|| pattern(r"<\*>|\*+"));
+
+/// A word that is likely to be in a line's header.
+static DATE_OR_TIME: LazyLock<Regex> =
+    LazyLock::new(|| pattern(r"^(?:[0-9]{4}-|[0-9]{2}:)[0-9][0-9TZ:.,-]+$"));
 
 /// A value that the expression language compares as a quantity.
 static QUANTITY: LazyLock<Regex> = LazyLock::new(|| pattern(r"^-?[0-9]{1,15}(\.[0-9]+)?(ms|s|m|h)?$"));
@@ -89,10 +94,15 @@ impl Parser {
     fn term<'a>(&mut self, text: &'a str, depth: usize) -> (Clause, &'a str) {
         if let Some(negated) = after_negation(text).filter(|_| depth < MAX_DEPTH) {
             self.has_syntax = true;
-            let (term, rest) = self.term(negated, depth + 1);
+            let (term, rest) = match split_group(negated) {
+                Some((inner, rest)) => (self.any(inner, depth + 1), rest),
+                None => self.term(negated, depth + 1),
+            };
             return (Clause::Not(Box::new(term)), rest);
         }
-        if let Some((inner, rest)) = split_group(text).filter(|_| depth < MAX_DEPTH) {
+        if let Some((inner, rest)) =
+            split_group(text).filter(|(inner, _)| depth < MAX_DEPTH && has_operator(inner))
+        {
             return (self.any(inner, depth + 1), rest);
         }
 
@@ -103,7 +113,10 @@ impl Parser {
         } else if let Some(pattern) = found.name("pattern") {
             self.slashed_pattern(pattern.as_str())
         } else {
-            found.name("name").and_then(|_| field(&found, written))
+            found.name("name").and_then(|name| {
+                self.check_name(name.as_str());
+                field(&found, written)
+            })
         };
 
         self.has_syntax |= special.is_some();
@@ -130,9 +143,22 @@ impl Parser {
             );
         }
 
+        if DATE_OR_TIME.is_match(word) {
+            return Clause::Quoted(Phrase::new(word));
+        }
         let with_wildcards =
             || wildcard_pattern(word).and_then(|text| compile_pattern(&text).ok()).map(Clause::Pattern);
         bare_pattern(word).or_else(with_wildcards).unwrap_or_else(|| Clause::Text(Phrase::new(word)))
+    }
+
+    fn check_name(&mut self, name: &str) {
+        let known = Vec::from_iter(Field::built_in().flat_map(|(_, known)| [known.name, known.json]));
+        if let Some(meant) = near_miss(name, known.iter().copied()).filter(|_| !known.contains(&name)) {
+            self.hint(
+                format!("`{name}` is read as a field of the server's own"),
+                format!("did you mean `{meant}`?"),
+            );
+        }
     }
 
     fn slashed_pattern(&mut self, text: &str) -> Option<Clause> {
@@ -169,7 +195,12 @@ pub(super) fn after_negation(text: &str) -> Option<&str> {
     text.strip_prefix("NOT ").map(str::trim_start).or(text.strip_prefix(['-', '!']).filter(starts_term))
 }
 
-/// Splits after brackets that have an operator in them. Other brackets are text.
+/// Brackets without an operator in or before them are text.
+fn has_operator(text: &str) -> bool {
+    text.split(' ').any(|word| matches!(word, "OR" | "||" | "AND" | "&&" | "NOT"))
+}
+
+/// Splits after the brackets with which a text starts.
 fn split_group(text: &str) -> Option<(&str, &str)> {
     let mut open = 1;
     let (inner, rest) = text.strip_prefix('(')?.split_once(|letter| {
@@ -177,8 +208,7 @@ fn split_group(text: &str) -> Option<(&str, &str)> {
         open == 0
     })?;
 
-    let has_operator = inner.split(' ').any(|word| matches!(word, "OR" | "||" | "AND" | "&&" | "NOT"));
-    (has_operator && rest.chars().next().is_none_or(char::is_whitespace)).then_some((inner, rest))
+    (!inner.trim().is_empty() && rest.chars().next().is_none_or(char::is_whitespace)).then_some((inner, rest))
 }
 
 fn unquoted(text: &str) -> String {
@@ -213,6 +243,7 @@ fn field(found: &Captures<'_>, written: &str) -> Option<Clause> {
     let values = match value.strip_prefix('(').and_then(|rest| rest.strip_suffix(')')) {
         _ if operator != "==" || value.starts_with(['"', '\'', '/']) => vec![value],
         Some(list) => list.split(" OR ").flat_map(|part| part.split('|')).map(str::trim).collect(),
+        None if &found["name"] == "level" => value.split(['|', ',']).collect(),
         None => value.split('|').collect(),
     };
 

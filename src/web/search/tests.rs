@@ -66,7 +66,7 @@ fn a_mistake_is_a_hint_with_its_place_in_the_units_of_a_browser() {
         let [start, end] = read(text).warnings[0].span.unwrap();
         assert_eq!(String::from_utf16_lossy(&Vec::from_iter(text.encode_utf16())[start..end]), marked);
     }
-    for text in ["a or b", "/a(/", "/word/", "-200", &"a ".repeat(MAX_BYTES)] {
+    for text in ["a or b", "/a(/", "/word/", "-200", "levle:error", &"a ".repeat(MAX_BYTES)] {
         assert!(!read(text).warnings.is_empty(), "{text}");
     }
 }

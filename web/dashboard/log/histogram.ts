@@ -6,7 +6,7 @@ import { byId, el, fill } from "../../shared/dom";
 import * as format from "../../shared/format";
 import { Bins } from "../../shared/selection";
 import { get } from "../api";
-import { now } from "../clock";
+import { clockTime, now } from "../clock";
 import { poll } from "../polling";
 import type { Histogram, Session } from "../protocol";
 import type { Period } from "../requests";
@@ -37,7 +37,7 @@ function chartedRange({ buckets, step_ms: step }: Histogram, { since, until }: P
   return { from: Math.floor(resolve(since) / step) * step, to: Math.max(end, until ? resolve(until) : now()) };
 }
 
-function draw(histogram: Histogram, view: View): void {
+function draw(histogram: Histogram, view: View, isLive: boolean): void {
   const chosen = view.level?.length ? view.level : LEVELS;
   const most = Math.max(30, byId("histogram").clientWidth / BAR_PIXELS);
   const bins = new Bins(chartedRange(histogram, periodOf(view)), histogram.step_ms, most);
@@ -49,10 +49,11 @@ function draw(histogram: Histogram, view: View): void {
 
   const total = sumOf(histogram.totals, chosen);
   const charted = series[0]?.values.reduce((sum, count) => sum + count, 0) ?? 0;
+  const age = isLive ? `at ${clockTime(histogram.coverage.until)}` : "";
   const chart: Chart = {
     title: view.q ? "Matches" : "Lines",
     figure: format.count(total),
-    detail: total > charted ? `${format.count(total - charted)} without a usable time` : "",
+    detail: total > charted ? `${format.count(total - charted)} without a usable time` : age,
     kind: "bars",
     isCompact: true,
     series: charted > 0 ? series : [],
@@ -67,16 +68,17 @@ function draw(histogram: Histogram, view: View): void {
 export function prepareHistogram(view: View, session: Session, signal: AbortSignal) {
   const root = byId("histogram");
   const period = periodOf(view);
+  const isLive = !period.until && !session.files;
   let shown: Histogram | undefined;
   fill("histogram", loading("Counting the lines…"));
-  onCanvasChange(() => shown && draw(shown, view), signal);
+  onCanvasChange(() => shown && draw(shown, view, isLive), signal);
 
   return (onResponse: (histogram: Histogram) => void) =>
     poll(root, signal, async () => {
       // The buttons show the counts of all levels.
       shown = await get<Histogram>("histogram", { ...selectionOf(view), level: [], ...period }, signal);
-      if (!root.querySelector(".u-over:active")) draw(shown, view);
+      if (!root.querySelector(".u-over:active")) draw(shown, view, isLive);
       onResponse(shown);
-      return period.until || session.files ? undefined : shown.refresh_ms;
+      return isLive ? shown.refresh_ms : undefined;
     });
 }

@@ -44,8 +44,8 @@ export class LogList {
   });
   private elements = new Map<Entry, HTMLElement>();
   private selected?: Entry;
-  /** The entry at which a selection of text has started. Its row may have left the list. */
-  private selectionStart?: Entry;
+  /** The ends of a selection of text whose first row has left the list. A click without Shift ends it. */
+  private distantSelection?: { anchor: Entry; focus: Entry };
   /** The place that stays in view until the reader scrolls, also if the list's size changes. */
   private target?: Position | "end";
   private scrollTop = 0;
@@ -62,14 +62,15 @@ export class LogList {
     this.viewport.rows.onmousedown = () => this.hold();
     this.viewport.rows.onclick = ({ target }) => {
       const entry = this.entryOf(target as Node);
-      if (!entry || hasSelection(element)) return;
+      if (!entry || hasSelection(element) || this.distantSelection) return;
       this.select(entry);
       hooks.onOpen(entry);
     };
     element.addEventListener("wheel", ({ deltaY }) => deltaY < 0 && element.scrollTop > 0 && this.hold(), {
       passive: true,
     });
-    document.addEventListener("selectionchange", () => this.onSelection(), { signal });
+    document.addEventListener("selectionchange", () => hasSelection(element) && this.hold(), { signal });
+    document.addEventListener("mousedown", (event) => this.onPress(event), { signal });
     document.addEventListener("copy", (event) => this.onCopy(event), { signal });
     const sizes = new ResizeObserver(hooks.requestDraw);
     sizes.observe(element);
@@ -104,6 +105,7 @@ export class LogList {
 
   toEnd(): void {
     if (hasSelection(this.element)) getSelection()?.removeAllRanges();
+    this.distantSelection = undefined;
     [this.selected, this.target] = [undefined, "end"];
     this.feed.follow();
   }
@@ -175,7 +177,9 @@ export class LogList {
         }),
       ];
     });
-    this.elements = new Map(shown);
+    const remaining = new Map(shown);
+    if (hasSelection(element)) this.keepSelection(remaining);
+    this.elements = remaining;
     this.viewport.draw([...this.elements.values()], start, ring.entries.length, anchor);
     element.setAttribute("aria-rowcount", String(ring.entries.length));
     const active = this.selected && this.elements.get(this.selected);
@@ -183,10 +187,17 @@ export class LogList {
     else element.removeAttribute("aria-activedescendant");
   }
 
-  private onSelection(): void {
-    const start = getSelection()?.anchorNode ?? null;
-    this.selectionStart = this.viewport.rows.contains(start) ? (this.entryOf(start) ?? this.selectionStart) : undefined;
-    if (hasSelection(this.element)) this.hold();
+  private onPress({ shiftKey, button, target }: MouseEvent): void {
+    // The list itself is the target on its scroll bar.
+    if (!shiftKey && button === 0 && target !== this.element) this.distantSelection = undefined;
+  }
+
+  /** Remembers a selection that starts outside the rows that remain. */
+  private keepSelection(remaining: Map<Entry, HTMLElement>): void {
+    const anchor = this.entryOf(getSelection()?.anchorNode);
+    const focus = this.entryOf(getSelection()?.focusNode);
+    if (anchor && focus && !(remaining.has(anchor) && remaining.has(focus)))
+      this.distantSelection ??= { anchor, focus };
   }
 
   /** Copies whole records, unless only a part of one row is selected. */
@@ -200,13 +211,15 @@ export class LogList {
     const [, first] = rows[0] ?? [];
     const message = first?.querySelector(".words");
     const isPart = rows.length === 1 && !(message && selectedText(range, message) === message.textContent);
-    const places = [...rows.map(([entry]) => entry), this.selectionStart ?? []]
-      .flat()
-      .map((entry) => ring.indexOf(entry));
+    const distant = this.distantSelection;
+    const ends = distant
+      ? [distant.anchor, this.entryOf(selection.focusNode) ?? distant.focus]
+      : rows.map(([entry]) => entry);
+    const places = ends.map((entry) => ring.indexOf(entry));
 
     if (range.startContainer === this.element && range.endContainer === this.element && !range.collapsed) {
       this.hooks.onCopy(event, ring.entries);
-    } else if (first && !isPart) {
+    } else if (distant || (first && !isPart)) {
       this.hooks.onCopy(event, ring.entries.slice(Math.min(...places), Math.max(...places) + 1));
     } else if (range.collapsed && this.selected && document.activeElement === this.element) {
       this.hooks.onCopy(event, [this.selected]);

@@ -90,7 +90,8 @@ export async function writeArchive(path: string, bytes: number) {
         fs.renameSync(`${cached}.part`, cached);
       }
       fs.copyFileSync(cached, rotated, fs.constants.COPYFILE_FICLONE);
-      if (hour === first) fs.writeFileSync(rotated, gzipSync(content(hour).toString().replace("request", RARE_WORD)));
+      if (hour === first + 24)
+        fs.writeFileSync(rotated, gzipSync(content(hour).toString().replace("request", RARE_WORD)));
       fs.utimesSync(rotated, new Date(), new Date((hour + 1) * HOUR));
       size += fs.statSync(rotated).size;
     }

@@ -157,7 +157,7 @@ async function measureHistory(bed: Testbed): Promise<void> {
     const start = Date.now();
     await type(page, "#search", RARE_WORD);
     print(
-      "a word in the oldest file, from Enter to its line",
+      "a word of six days ago, from Enter to its line",
       (await appearance(page, "#log", RARE_WORD)).time - start,
       "ms",
       1000,

@@ -181,6 +181,22 @@ test("a copy and a download have the same whole records", () =>
     assert.ok(copied.endsWith(`deadlock\n${await clipboard(page)}`));
   }));
 
+test("a selection may reach further than the rows that exist", () =>
+  open("view=logs&q=ping", async (page) => {
+    await page.context().grantPermissions(["clipboard-read", "clipboard-write"]);
+    await page.locator("#log .words", { hasText: "ping 2999" }).selectText();
+    await eventually(async () => {
+      await page.$eval("#log", (log) => log.scrollTo(0, 0));
+      assert.equal((await texts(page, "#log .message"))[0], "ping 0");
+    });
+    await page
+      .locator("#log .words")
+      .nth(2)
+      .click({ modifiers: ["Shift"] });
+    await page.keyboard.press("Control+c");
+    await shows(page, "#toast", /^Copied 2,998 records$/);
+  }));
+
 test("every way in which a proxy asks for a sign-in is named", () =>
   open("", async (page) => {
     const responses: Parameters<Route["fulfill"]>[0][] = [
