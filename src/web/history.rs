@@ -160,6 +160,11 @@ impl History {
         Ok(History { scope: live.scope.clone(), source, filter, fields, known: ReadNotes::default() })
     }
 
+    /// Whether the archive's index may rule out most of a long range.
+    pub(super) fn searches_archive(&self) -> bool {
+        matches!(self.source, Source::Archive(_)) && !self.filter.criteria.index_terms().is_empty()
+    }
+
     /// Reads the selected records of `range` into the sink that `attach` adds. A repeated read gets a new sink.
     pub(super) fn read<S>(
         &self,

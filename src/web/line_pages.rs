@@ -1,6 +1,7 @@
 //! `GET lines` and `GET record`: the lines next to a cursor.
 //!
 //! Logs cannot be read backwards, so a request reads a window around its cursor, and widens it until the page is full.
+//! A search of the archive first tries the whole range, which the index makes cheap for a rare word.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -73,6 +74,41 @@ impl<T: Send + 'static> LineCollector for Page<T> {
     }
 }
 
+/// A page that ends its read when it overflows, or when its request has ended.
+struct SinglePage<T> {
+    page: Page<T>,
+    read_stop: Stop,
+    request_stop: Stop,
+}
+
+impl<T: Send + 'static> LineCollector for SinglePage<T> {
+    fn add(&mut self, batch: &Batch, lines: &[(Cursor, usize)]) {
+        self.page.add(batch, lines);
+        if self.page.has_older || self.page.has_newer || *self.request_stop.borrow() {
+            self.read_stop.send_replace(true);
+        }
+    }
+}
+
+/// Reads all lines of `range`; `None` if they are more than a page, or the read fails.
+fn read_single_page<T: Clone + Send + 'static>(
+    history: &History,
+    request: &PageRequest<T>,
+    range: &TimeRange,
+    stop: &Stop,
+) -> Option<(Page<T>, ReadNotes)> {
+    let read_stop = Stop::new(false);
+    let new_page = || SinglePage {
+        page: Page::new(request.clone()),
+        read_stop: read_stop.clone(),
+        request_stop: stop.clone(),
+    };
+
+    let (single, notes) = scan(history, range, &read_stop, new_page).ok()?;
+    let is_whole = !*read_stop.borrow();
+    is_whole.then_some((single.page, notes))
+}
+
 /// The next window: a minute, an hour, and then days. An archive's grows slowly, because its index makes a window
 /// without matches cheap, while one with a month of matches is not.
 fn widen(window: Nanos, source: &Source) -> Nanos {
@@ -88,6 +124,14 @@ fn read_page<T: Clone + Send + 'static>(
 ) -> Result<(Page<T>, ReadNotes), Problem> {
     let (since, until) = range.clone().into_inner();
     let centre = request.pivot.0.clamp(since, until);
+    let start = if request.older > 0 { since } else { centre };
+    let end = if request.newer > 0 { until } else { centre };
+    if history.searches_archive()
+        && let Some(all) = read_single_page(history, request, &(start..=end), stop)
+    {
+        return Ok(all);
+    }
+
     let (first_window, times) = match &history.source {
         Source::Files(recording) => (recording.first_window(), recording.times()),
         Source::Archive(_) | Source::Containers(_) => (MINUTE, None),

@@ -58,12 +58,15 @@ fn pages_of_the_archive_have_each_live_line_once_whatever_their_times() {
     assert!(live.is_sorted_by_key(cursor));
     let count = || page.get(&format!("query?{RANGE}&q=| stats count()&format=csv"))["text"].clone();
     wait_until("the archive", || count() == format!("count\n{LINES}\n"));
-    for (direction, start, has_more) in
-        [("before", "2026-02-01", "has_older"), ("after", "2026-01-01", "has_newer")]
-    {
+    for (direction, start, has_more, search) in [
+        ("before", "2026-02-01", "has_older", ""),
+        ("after", "2026-01-01", "has_newer", ""),
+        ("before", "2026-02-01", "has_older", "&q=line"),
+        ("after", "2026-01-01", "has_newer", "&q=line"),
+    ] {
         let (mut found, mut next) = (Vec::new(), Some(start.to_owned()));
         while let Some(from) = next {
-            let part = page.get(&format!("lines?{RANGE}&limit=275&{direction}={from}"));
+            let part = page.get(&format!("lines?{RANGE}&limit=275&{direction}={from}{search}"));
             let lines = part["lines"].as_array().unwrap();
             assert_eq!((lines.len(), &part["coverage"]["notes"]), (275, &json!([])));
             next =
@@ -71,7 +74,9 @@ fn pages_of_the_archive_have_each_live_line_once_whatever_their_times() {
             found.extend_from_slice(lines);
         }
         found.sort_by_key(cursor);
-        assert!(found == live, "{direction}");
+        assert!(found.iter().map(cursor).eq(live.iter().map(cursor)), "{direction}{search}");
+        // A search adds its marks.
+        assert!(found == live || !search.is_empty(), "{direction}");
     }
     assert_eq!(
         page.get(&format!("lines?{RANGE}&limit=4&around={}", cursor(&live[500])))["lines"],
