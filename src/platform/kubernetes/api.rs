@@ -4,25 +4,30 @@
 //!   login reaches a running process.
 //! * No error repeats a credential plugin's environment or output, or a line of the kubeconfig.
 
-use std::path::PathBuf;
+mod kubeconfig;
+mod proxy;
+mod retry;
+
+use std::sync::Once;
 use std::time::Duration;
 
 use http_body_util::BodyExt as _;
-use hyper::Request;
 use hyper::body::Bytes;
+use hyper::{Request, Response};
 use k8s_openapi::api::core::v1::Pod;
+use kube::Client;
 use kube::api::Portforwarder;
 use kube::client::{AuthError, Body};
-use kube::config::{ExecInteractiveMode, KubeConfigOptions, Kubeconfig, KubeconfigError};
-use kube::{Client, Config};
+use kube::config::ExecInteractiveMode;
 use tokio::net::UnixStream;
 use tokio::sync::Mutex;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use super::error::{ClusterError, Status};
-use crate::config::suggest;
 use crate::event::{SECOND, unix_now};
 use crate::platform::discovery::ClusterChoice;
+use kubeconfig::load_config;
+use retry::Retries;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -43,6 +48,7 @@ pub(super) struct Api {
     choice: ClusterChoice,
     target: ApiTarget,
     session: Mutex<ApiSession>,
+    busy_warning: Once,
 }
 
 /// The cluster that the settings name.
@@ -72,66 +78,9 @@ pub(super) struct PortForward {
     port: u16,
 }
 
-/// The existing kubeconfig files, in the order of their precedence, and the places that were searched.
-fn kubeconfig_paths(choice: &ClusterChoice) -> (Vec<PathBuf>, Vec<PathBuf>) {
-    let listed = std::env::var_os("KUBECONFIG").filter(|list| !list.is_empty());
-    let searched: Vec<PathBuf> = match (&choice.kubeconfig, listed) {
-        (Some(path), _) => vec![path.clone()],
-        (None, Some(list)) => std::env::split_paths(&list).collect(),
-        (None, None) => Vec::from_iter(std::env::home_dir().map(|home| home.join(".kube/config"))),
-    };
-    (searched.iter().filter(|path| path.exists()).cloned().collect(), searched)
-}
-
-/// Reads the kubeconfig, or inside a pod without one the service account. Also returns the context's name.
-async fn load_config(choice: &ClusterChoice) -> Result<(Config, Option<String>), String> {
-    let (paths, searched) = kubeconfig_paths(choice);
-    if paths.is_empty() {
-        let is_named = choice.kubeconfig.is_some() || choice.context.is_some();
-        if !is_named && std::env::var_os("KUBERNETES_SERVICE_HOST").is_some() {
-            let remedy = "set automountServiceAccountToken: true";
-            let config = Config::incluster()
-                .map_err(|cause| format!("cannot use the pod's service account: {cause}; {remedy}"))?;
-            return Ok((config, None));
-        }
-        let places = Vec::from_iter(searched.iter().map(|path| path.display().to_string())).join(" or ");
-        return Err(format!("no kubeconfig at {places}; name one with --kubeconfig or KUBECONFIG"));
-    }
-    let mut merged = Kubeconfig::default();
-    for path in &paths {
-        merged = Kubeconfig::read_from(path).and_then(|next| merged.merge(next)).map_err(|cause| {
-            let why = match cause {
-                KubeconfigError::Parse(_) => {
-                    "it is no valid kubeconfig; `kubectl config view` shows why".to_owned()
-                }
-                KubeconfigError::ReadConfig(cause, _) => cause.to_string(),
-                other => other.to_string(),
-            };
-            format!("cannot read {}: {why}", path.display())
-        })?;
-    }
-    let names = Vec::from_iter(merged.contexts.iter().map(|context| context.name.as_str()));
-    let known = match &names[..] {
-        [] => "it has no contexts".to_owned(),
-        names => format!("its contexts are {}", names.join(", ")),
-    };
-    let Some(context) =
-        choice.context.clone().or(merged.current_context.clone()).filter(|name| !name.is_empty())
-    else {
-        return Err(format!("the kubeconfig has no current context; name one with --context; {known}"));
-    };
-    if !names.contains(&context.as_str()) {
-        let near = suggest::near_miss(&context, names).map(|near| format!("did you mean '{near}'?"));
-        return Err(format!("no context '{context}' in the kubeconfig; {}", near.unwrap_or(known)));
-    }
-    let options = KubeConfigOptions { context: Some(context.clone()), ..KubeConfigOptions::default() };
-    let config = Config::from_custom_kubeconfig(merged, &options).await;
-    Ok((config.map_err(|cause| format!("cannot use the context '{context}': {cause}"))?, Some(context)))
-}
-
 /// Builds a client. Only the first one may ask the user for anything.
 async fn build(choice: &ClusterChoice, is_first: bool) -> Result<(Client, ApiTarget), ClusterError> {
-    let (mut config, context) = load_config(choice).await.map_err(ClusterError::Settings)?;
+    let (mut config, context) = load_config(choice).map_err(ClusterError::Settings)?;
     // A watch or a followed log may be quiet for any time.
     (config.connect_timeout, config.read_timeout) = (Some(CONNECT_TIMEOUT), None);
     config.default_retry = false;
@@ -194,7 +143,7 @@ impl Api {
         // A later `kubectl config use-context` must not move this process.
         let choice = ClusterChoice { context: target.context.clone(), ..choice.clone() };
         let session = Mutex::new(ApiSession { client, built_at: Instant::now(), is_rejected: false });
-        Ok(Api { choice, target, session })
+        Ok(Api { choice, target, session, busy_warning: Once::new() })
     }
 
     /// The name of the context, or else the server's address.
@@ -236,14 +185,37 @@ impl Api {
         result
     }
 
+    /// Sends a request until its result is final.
+    async fn send(&self, path: &str) -> Result<Response<Body>, ClusterError> {
+        let server = &self.target.server;
+        let mut retries = Retries::default();
+        loop {
+            let client = self.client().await?;
+            let request = Request::get(path).body(Body::empty());
+            let request = request
+                .map_err(|cause| ClusterError::Settings(format!("invalid request {path}: {cause}")))?;
+            let result = self.finish(async { Ok(client.send(request).await) }).await?;
+
+            let delay = match &result {
+                Ok(response) => retries.after_response(response.status(), response.headers()),
+                Err(error) => retries.after_error(error),
+            };
+            let Some(delay) = delay else { return result.map_err(|error| from_kube(error, server)) };
+            if result.is_ok() {
+                self.busy_warning.call_once(|| {
+                    tracing::warn!("the Kubernetes API server {server} is busy; waiting for it")
+                });
+            }
+            drop(result);
+            sleep(delay).await;
+        }
+    }
+
     /// Requests a path. A status other than 2xx is an error.
     pub(super) async fn get(&self, path: &str) -> Result<ResponseBody, ClusterError> {
-        let (client, server) = (self.client().await?, &self.target.server);
-        let request = Request::get(path).body(Body::empty());
-        let request =
-            request.map_err(|cause| ClusterError::Settings(format!("invalid request {path}: {cause}")))?;
+        let server = &self.target.server;
+        let response = self.send(path).await?;
         self.finish(async {
-            let response = client.send(request).await.map_err(|error| from_kube(error, server))?;
             let code = response.status();
             let body = ResponseBody { body: response.into_body(), server: server.clone() };
             if code.is_success() {
