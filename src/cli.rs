@@ -23,6 +23,7 @@ mod help;
 pub mod import;
 pub mod init;
 pub mod inputs;
+mod kubectl_flags;
 pub mod lifecycle;
 pub mod list;
 pub mod logs;
@@ -253,6 +254,9 @@ pub fn main(args: impl IntoIterator<Item = OsString>, commit: &str) -> u8 {
             drop(error.print());
             if let Some(variable) = env_vars::offending_variable(&error, &args) {
                 eprintln!("mcpp: the value comes from the environment variable {variable}");
+            }
+            if let Some(hint) = kubectl_flags::hint(&args) {
+                eprintln!("mcpp: {hint}");
             }
             return code;
         }

@@ -30,6 +30,7 @@ pub mod phrases;
 mod restarts;
 pub mod scaling;
 mod settings;
+mod sidecar_rules;
 pub mod slowdown;
 mod state;
 pub(crate) mod status_text;

@@ -41,6 +41,7 @@ impl Container<'_> {
                 self.uninspected(),
             ];
             all.extend(others.into_iter().flatten().chain(self.usage()).chain(self.tool_errors()));
+            all.extend(self.sidecar_findings());
         }
         all
     }

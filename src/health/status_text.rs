@@ -136,9 +136,10 @@ pub(crate) fn pods(status: &DeploymentHealth) -> impl Iterator<Item = String> {
         let (one, replica) = (&pod.deployment, pod.deployment.replica.as_ref()?);
         let node = one.label(NODE_LABEL).map(|name| format!(" on {name}")).unwrap_or_default();
         let mut parts = vec![if replica.is_ready { "ready" } else { one.state_name() }.to_owned()];
-        let restarts =
-            one.details.as_ref().and_then(|details| details.restarts).filter(|restarts| *restarts > 0);
-        parts.extend(restarts.map(|restarts| count(restarts, "restart")));
+        let of_server = one.details.as_ref().and_then(|details| details.restarts);
+        let of_sidecars = replica.restarted_sidecars.iter().map(|sidecar| u64::from(sidecar.restarts));
+        let restarts: u64 = of_sidecars.chain(of_server).sum();
+        parts.extend((restarts > 0).then(|| count(restarts, "restart")));
         parts.extend(
             pod.usage
                 .iter()

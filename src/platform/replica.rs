@@ -1,5 +1,6 @@
 //! The facts that a Kubernetes pod has beyond those of a container.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use serde_json::{Value, json};
@@ -44,6 +45,20 @@ pub struct Workload {
     pub past_restarts: Vec<Nanos>,
 }
 
+impl Workload {
+    /// Whether kubectl accepts `resource` as its kind, as in `deploy` or `deployments.apps`.
+    pub fn is_resource(&self, resource: &str) -> bool {
+        let resource = resource.split('.').next().unwrap_or_default().to_ascii_lowercase();
+        self.kind.eq_ignore_ascii_case(match resource.as_str() {
+            "deploy" => "Deployment",
+            "sts" => "StatefulSet",
+            "ds" => "DaemonSet",
+            "cj" => "CronJob",
+            full => full.strip_suffix('s').unwrap_or(full),
+        })
+    }
+}
+
 /// Why a pod's server has no process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wait {
@@ -78,4 +93,23 @@ pub struct Replica {
     pub failed_liveness: Option<(Nanos, String)>,
     /// The creation time of the oldest pod of its revision.
     pub revised: Option<Nanos>,
+    /// Its other containers that have restarted.
+    pub restarted_sidecars: Vec<RestartedSidecar>,
+}
+
+/// A container beside a pod's server that has restarted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RestartedSidecar {
+    /// Its name in the pod.
+    pub name: String,
+    /// Its restarts since the pod's creation.
+    pub restarts: u32,
+    /// The period of the last run that has ended.
+    pub last_run: Range<Nanos>,
+    /// The exit code of that run.
+    pub exit_code: i64,
+    /// Whether that run was killed for lack of memory.
+    pub is_out_of_memory: bool,
+    /// The start of the current run.
+    pub running_since: Option<Nanos>,
 }

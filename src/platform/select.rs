@@ -341,6 +341,9 @@ fn look_up(text: &str, all: &[Deployment], is_exact: bool) -> Result<Target, Unm
     if all.iter().any(|deployment| is_pod(deployment, text)) {
         return Ok(Target::Pod(text.to_owned()));
     }
+    if let Some(target) = look_up_resource(text, all) {
+        return Ok(target);
+    }
     if all.iter().any(|deployment| deployment.id == text) {
         return Ok(Target::Id(text.to_owned()));
     }
@@ -391,6 +394,17 @@ fn look_up(text: &str, all: &[Deployment], is_exact: bool) -> Result<Target, Unm
     let suggestions =
         similar.into_iter().take(MAX_SUGGESTIONS).map(|name| (name.to_owned(), describe_state(name, all)));
     Err(UnmatchedTarget::NotFound { target: text.to_owned(), suggestions: suggestions.collect() })
+}
+
+/// Resolves kubectl's `KIND/NAME`.
+fn look_up_resource(text: &str, all: &[Deployment]) -> Option<Target> {
+    let (resource, name) = text.split_once('/')?;
+    if matches!(resource, "pod" | "pods" | "po") {
+        return all.iter().any(|one| is_pod(one, name)).then(|| Target::Pod(name.to_owned()));
+    }
+
+    let mut workloads = all.iter().filter_map(|one| Some(&one.replica.as_ref()?.workload));
+    workloads.any(|one| one.name == name && one.is_resource(resource)).then(|| Target::Name(name.to_owned()))
 }
 
 /// Whether `text` is the abbreviated name that prefixes a deployment's log lines: its template or the start of its

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use crate::harness::mock_cluster::MockCluster;
+use crate::harness::mock_server::HttpReply;
 use crate::harness::web::Dashboard;
 use crate::harness::{Process, export, mcpp, scrape, wait_until, write_file};
 
@@ -671,4 +672,133 @@ fn start_now_reports_rotations_from_its_time_on() {
         assert!(text.contains(&format!("{name}/server: any lines after")), "{text}");
         assert!(!text.contains("after 2020"), "{text}");
     }
+}
+
+#[test]
+fn a_busy_api_server_is_asked_again() {
+    let cluster = with_calls();
+    let busy = |status| HttpReply::Full(status, vec![("Retry-After", "0".to_owned())], Vec::new());
+    cluster.objects().faults =
+        vec![("/pods", busy(429)), ("/pods", HttpReply::Raw(Vec::new())), ("/deployments", busy(503))];
+    cluster.objects().faults.extend((0..6).map(|_| (PROD, busy(429))));
+
+    let read = cluster.mcpp("logs github --namespace prod --strict --format raw").output().assert_code(0);
+    assert_eq!(read.text(), format!("{CALL}\n{CALL}\n"));
+    assert_eq!(read.stderr.matches("is busy").count(), 1, "{}", read.stderr);
+
+    cluster.objects().faults.extend((0..11).map(|_| ("/pods", busy(429))));
+    cluster.mcpp("list --namespace prod").output().assert_code(1).assert_stderr_contains("returned 429");
+}
+
+#[test]
+fn a_proxy_of_the_environment_does_not_get_requests_for_this_machine() {
+    let cluster = MockCluster::start();
+    let list = cluster.mcpp("list --namespace prod").env("NO_PROXY", "example.com,");
+    list.env("HTTPS_PROXY", "http://127.0.0.1:1")
+        .env("HTTP_PROXY", "http://127.0.0.1:1")
+        .output()
+        .assert_code(0);
+}
+
+#[test]
+fn a_dead_node_is_asked_once_and_named() {
+    let cluster = with_calls();
+    let mut lost = cluster.objects().find("Pod", PROD);
+    lost["status"]["conditions"] = json!([
+        { "type": "Ready", "status": "False", "lastTransitionTime": "2026-12-29T03:20:00Z" },
+        { "type": "ContainersReady", "status": "True" },
+    ]);
+    cluster.objects().put(lost);
+    cluster.objects().faults = vec![(PROD, HttpReply::Hang)];
+
+    let read = cluster.mcpp("logs github --container server --strict --format raw").output().assert_code(1);
+    assert_eq!(read.assert_stderr_contains("its node node-1 is not ready").text(), format!("{FAILURE}\n"));
+}
+
+#[test]
+fn the_spellings_of_kubectl_work_or_are_explained() {
+    let cluster = with_calls();
+    for target in ["deployment/github", "deploy/github", "deployments.apps/github", &format!("pod/{PROD}")] {
+        let read =
+            cluster.mcpp(&format!("logs {target} --namespace prod --format raw")).output().assert_code(0);
+        assert_eq!(read.text(), format!("{CALL}\n{CALL}\n"), "{target}");
+    }
+    assert_eq!(
+        Vec::from_iter(health(&cluster, "deploy/github deploy/fast --namespace prod").into_keys()),
+        ["fast", "github"]
+    );
+    cluster.mcpp("logs sts/github --namespace prod").output().assert_code(1);
+
+    for command in ["logs", "status", "doctor"] {
+        let refused = cluster.mcpp(&format!("{command} github -n prod")).output().assert_code(2);
+        refused.assert_stderr_contains("write --namespace for kubectl's -n");
+    }
+    assert!(!cluster.mcpp("logs github -n 5 --folow").output().assert_code(2).stderr.contains("kubectl"));
+}
+
+#[test]
+fn a_proxy_in_the_first_place_is_not_the_server() {
+    let cluster = MockCluster::start();
+    for (name, containers, server) in [
+        ("files", ["linkerd-proxy", "app"], "app"),
+        ("files", ["app", "istio-proxy"], "app"),
+        ("files", ["mcp-proxy", "redis"], "mcp-proxy"),
+        ("api-proxy", ["api-proxy", "redis"], "api-proxy"),
+    ] {
+        let mut meshed = pod(&cluster, name, json!({}), &containers);
+        meshed["status"]["containerStatuses"][0]["name"] = json!(server);
+        cluster.objects().put(meshed);
+        cluster.objects().logs.insert(format!("{name}/{server}"), log(10, &[FAILURE]));
+
+        let report = cluster.mcpp(&format!("analyze {name} --namespace more --format json")).output();
+        assert_eq!(report.assert_code(0).json_document()["deployments"][0]["calls"], 1, "{containers:?}");
+    }
+}
+
+#[test]
+fn the_restarts_of_a_sidecar_count_and_name_it() {
+    const STORY: &str = "its container auth ended with exit code 3, and has had 4 restarts";
+    let cluster = MockCluster::start();
+    let ago = |hours: i64| (chrono::Utc::now() - chrono::TimeDelta::hours(hours)).to_rfc3339();
+    for list in ["containerStatuses", "initContainerStatuses"] {
+        // The start and the end of the sidecar's last run, in hours before now.
+        for ([start, end], expected) in [
+            ([1, 0], format!("critical: crash loop, {STORY}")),
+            ([4, 3], format!("warning: {STORY}")),
+            ([900, 0], format!("warning: {STORY}")),
+            ([31, 30], "healthy: ".to_owned()),
+        ] {
+            let mut files = pod(&cluster, "files", json!({ "template": "a" }), &["server"]);
+            let exit = json!({ "exitCode": 3, "containerID": "c://a", "startedAt": ago(start), "finishedAt": ago(end) });
+            files["status"]["initContainerStatuses"] = json!([]);
+            files["status"][list].as_array_mut().unwrap().push(json!({
+                "name": "auth", "containerID": "c://b", "ready": true, "restartCount": 4,
+                "state": { "running": { "startedAt": ago(end) } }, "lastState": { "terminated": exit },
+            }));
+            cluster.objects().put(files);
+            assert_eq!(health(&cluster, "--namespace more --restart-window 1d")["files"], expected);
+        }
+    }
+
+    let shown = cluster.mcpp("status files --namespace more").output().assert_code(0);
+    let words = Vec::from_iter(shown.text().split_whitespace()).join(" ");
+    assert!(words.replace(':', "").contains("Restarts 4"), "{words}");
+}
+
+#[test]
+fn a_running_init_container_is_named() {
+    let cluster = MockCluster::start();
+    let mut files = pod(&cluster, "files", json!({ "template": "a" }), &["server"]);
+    let running = |name: &str| json!({ "name": name, "started": true, "state": { "running": {} } });
+    files["spec"]["initContainers"] =
+        json!([{ "name": "mesh", "restartPolicy": "Always" }, { "name": "migrate" }]);
+    files["status"] = json!({
+        "phase": "Pending",
+        "initContainerStatuses": [running("mesh"), running("migrate")],
+        "containerStatuses": [{ "name": "server", "state": { "waiting": { "reason": "PodInitializing" } } }],
+    });
+    cluster.objects().put(files);
+
+    let found = health(&cluster, "--namespace more");
+    assert_eq!(found["files"], "critical: is starting: waits for its init container migrate");
 }

@@ -102,7 +102,9 @@ impl ContainerCheck<'_> {
                 let is_hung = self.is_reported(Rule::NotAnswering) && !container.may_be_busy();
                 let is_stopping = container.record.exit_cause == ExitCause::Requested;
                 let found = facts.to_violation(&Finding { severity: Severity::Down, ..finding.clone() });
-                (found, finding.severity != Severity::Down || is_hung || is_stopping)
+                // A pod is not ready after each crash of any of its containers.
+                let is_crashing = container.replica().is_some() && self.is_reported(Rule::CrashLoop);
+                (found, finding.severity != Severity::Down || is_hung || is_stopping || is_crashing)
             }
             DefaultRule::ReplicasMissing => {
                 let found = facts.to_violation(self.health.of(Rule::ReplicasMissing)?);

@@ -38,6 +38,9 @@ pub enum ClusterError {
         /// The API server's message.
         message: String,
     },
+    /// A node with this name has stopped reporting, and does not answer.
+    #[error("its node {0} is not ready")]
+    NodeLost(String),
     /// An error that the kubelet has put in place of a log.
     #[error("the kubelet reports: {0}")]
     Kubelet(String),

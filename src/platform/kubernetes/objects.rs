@@ -78,6 +78,7 @@ objects! {
         #[serde(deserialize_with = "variables")] env: Vec<Variable>,
         ports: Vec<ContainerPort>,
         resources: Resources,
+        restart_policy: String,
         readiness_probe: Option<Present>,
         stdin: bool,
         tty: bool,

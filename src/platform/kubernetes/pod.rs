@@ -1,6 +1,6 @@
 //! The facts in one pod's object: its workload, its server, the runs of its containers and the origins of their logs.
 
-use super::objects::{ContainerSpec, ContainerStatus, Pod, RunFacts};
+use super::objects::{ContainerSpec, ContainerStatus, Pod, RunFacts, condition};
 use crate::event::pod::{
     CONTAINER_LABEL, NAMESPACE_LABEL, NODE_LABEL, OWNER_LABEL, POD_LABEL, UID_LABEL, is_scheduled_time,
 };
@@ -18,6 +18,10 @@ const PLATFORM_CONTAINER: &str = "mcp-server";
 
 /// The container of ToolHive's proxy, whose workload has the name of its server's.
 const TOOLHIVE_PROXY: &str = "toolhive";
+
+/// The last words of the names that meshes and operators give the containers they add.
+const SIDECAR_ROLES: [&str; 8] =
+    ["proxy", "sidecar", "envoy", "dataplane", "daprd", "vault-agent", "exporter", "collector"];
 
 /// Annotations that have the effect of a container's label, because a label's value cannot hold a URL.
 const LABEL_ANNOTATIONS: [&str; 2] = ["mcpp.url", "mcpp.as"];
@@ -78,6 +82,13 @@ impl ContainerStatus {
 }
 
 impl ContainerSpec {
+    /// Whether its name is that of a sidecar, and nothing ties it to MCP or to its workload.
+    fn has_sidecar_name(&self, workload: &str) -> bool {
+        let image = self.image.rsplit('/').next().unwrap_or_default();
+        let is_own = workload.ends_with(&self.name) || self.name.contains("mcp") || image.contains("mcp");
+        !is_own && SIDECAR_ROLES.iter().any(|role| self.name.ends_with(role))
+    }
+
     fn runs_relay(&self) -> bool {
         let words = Vec::from_iter(self.command.iter().chain(&self.args).map(String::as_str));
         relay_flags(words, self.command.is_empty() && self.image.contains("mcpp")).is_some()
@@ -171,6 +182,45 @@ impl Pod {
         self.statuses().flat_map(ContainerStatus::runs)
     }
 
+    /// Whether a container must end before the others start, unlike a sidecar among the init containers.
+    fn is_init_step(&self, container: &str) -> bool {
+        self.spec.init_containers.iter().any(|one| one.name == container && one.restart_policy != "Always")
+    }
+
+    /// Whether a container has done its work, and will not run again.
+    pub(super) fn has_completed(&self, status: &ContainerStatus) -> bool {
+        let may_end = self.is_init_step(&status.name) || self.spec.restart_policy != "Always";
+        may_end && status.state.terminated.as_ref().is_some_and(|facts| facts.exit_code == 0)
+    }
+
+    /// The running init container that the others wait for.
+    pub(super) fn blocking_init_container(&self) -> Option<&str> {
+        let mut running =
+            self.status.init_container_statuses.iter().filter(|one| one.state.running.is_some());
+        running
+            .find(|one| self.is_init_step(&one.name) || one.started == Some(false))
+            .map(|one| one.name.as_str())
+    }
+
+    /// The restarts of its containers. As in kubectl, those of a finished initialisation do not count.
+    pub(super) fn restarts(&self) -> u64 {
+        let counted =
+            self.statuses().filter(|one| !(self.is_init_step(&one.name) && self.has_completed(one)));
+        counted.map(|status| u64::from(status.restart_count)).sum()
+    }
+
+    /// Since when it is not ready only because its node is not. The rest of its status is then out of date.
+    pub(super) fn node_lost_at(&self) -> Option<Nanos> {
+        condition(&self.status.conditions, "ContainersReady", "True")?;
+        let unready = condition(&self.status.conditions, "Ready", "False");
+        unready.filter(|one| one.reason != "ReadinessGatesNotReady")?.last_transition_time
+    }
+
+    /// The name of its node, if that has stopped reporting.
+    pub fn lost_node(&self) -> Option<&str> {
+        self.node_lost_at().map(|_| self.spec.node_name.as_str())
+    }
+
     /// Whether it has a container of this name.
     pub fn has_container(&self, name: &str) -> bool {
         self.containers().any(|one| one.name == name)
@@ -181,10 +231,12 @@ impl Pod {
         let default = self.annotation("kubectl.kubernetes.io/default-container");
         let mut names = [chosen, default, Some(PLATFORM_CONTAINER), Some("mcp")].into_iter().flatten();
         let named = names.find_map(|name| self.containers().find(|one| one.name == name));
-        // A patch puts a relay's container first.
-        named
-            .or_else(|| self.spec.containers.iter().find(|one| !one.runs_relay()))
-            .or(self.spec.containers.first())
+        // A patch puts a relay's container first, and a mesh its proxy.
+        let rank = |one: &&ContainerSpec| {
+            let is_relay = one.runs_relay();
+            (!is_relay && one.has_sidecar_name(self.owner().1), is_relay)
+        };
+        named.or_else(|| self.spec.containers.iter().min_by_key(rank))
     }
 
     /// The container whose log counts the pod's calls: a relay, or else the server.

@@ -13,7 +13,7 @@ use super::objects::{
 use super::state::{ClusterState, ControllerEntry, ControllerKey, PodEntry};
 use crate::event::{MINUTE, Nanos, Origin};
 use crate::platform::deployment::{CommandLine, ContainerState, Deployment, Details, HealthCheck, Port};
-use crate::platform::replica::{Replica, Wait, Workload};
+use crate::platform::replica::{Replica, RestartedSidecar, Wait, Workload};
 
 /// A container that has not been ready yet is starting for this long, whatever its readiness probe says.
 const START_PERIOD: Nanos = MINUTE;
@@ -102,16 +102,24 @@ fn is_ready(pod: &Pod) -> bool {
     is_current(pod) && condition(&pod.status.conditions, "Ready", "True").is_some()
 }
 
-fn server_status<'a>(state: &ClusterState, pod: &'a Pod) -> Option<&'a ContainerStatus> {
-    pod.status_of(&pod.server(state.chosen.as_deref())?.name)
+/// A container's restarts, if it has any and its last exit is known.
+fn to_restarted_sidecar(status: &ContainerStatus) -> Option<RestartedSidecar> {
+    let run = status.runs().filter(|run| run.exit.is_some()).last().filter(|_| status.restart_count > 0)?;
+    let (end, exit_code) = run.exit?;
+    Some(RestartedSidecar {
+        name: status.name.clone(),
+        restarts: status.restart_count,
+        last_run: run.started.or(end)?..end?,
+        exit_code,
+        is_out_of_memory: run.is_out_of_memory,
+        running_since: status.state.running.as_ref().and_then(|facts| facts.started_at),
+    })
 }
 
 /// Describes the workload of `example`, which has these pods.
 fn summarise(state: &ClusterState, example: &Pod, pods: &[&Pod]) -> Workload {
     let count = |test: fn(&Pod) -> bool| pods.iter().filter(|pod| test(pod)).count() as u32;
     let (kind, name) = example.owner();
-    let restarts =
-        pods.iter().filter_map(|pod| server_status(state, pod)).map(|status| u64::from(status.restart_count));
     let mut revisions = pods.iter().filter(|pod| !has_ended(pod)).map(|pod| pod.revision());
     let first_revision = revisions.next();
     let mut workload = Workload {
@@ -122,7 +130,7 @@ fn summarise(state: &ClusterState, example: &Pod, pods: &[&Pod]) -> Workload {
         ready: count(is_ready),
         is_job: matches!(example.spec.restart_policy.as_str(), "Never" | "OnFailure") && kind != "Pod",
         is_rolling_out: revisions.any(|revision| Some(revision) != first_revision),
-        restarts: restarts.sum(),
+        restarts: pods.iter().map(|pod| pod.restarts()).sum(),
         ..Workload::default()
     };
     let Some(ControllerEntry { object, restarts, past_restarts }) = state.controller_of(example) else {
@@ -196,6 +204,9 @@ fn first_wait(pod: &Pod, server: Option<&ContainerStatus>, warning: Option<&Warn
             return Wait::CannotStart(format!("init container {}: {why}", init.name));
         }
     }
+    if let Some(init) = pod.blocking_init_container() {
+        return Wait::Starting(format!("waits for its init container {init}"));
+    }
     let reason =
         server.and_then(|status| status.state.waiting.as_ref()).map_or("Pending", |facts| &facts.reason);
     // A missing volume or network shows only in an event.
@@ -203,13 +214,6 @@ fn first_wait(pod: &Pod, server: Option<&ContainerStatus>, warning: Option<&Warn
         Some(warning) => Wait::CannotStart(format!("{}: {}", warning.reason, warning.message)),
         None => Wait::Starting(reason.to_owned()),
     }
-}
-
-/// Since when a pod is not ready only because its node is not. The rest of its status is then out of date.
-fn node_lost_at(pod: &Pod) -> Option<Nanos> {
-    condition(&pod.status.conditions, "ContainersReady", "True")?;
-    let unready = condition(&pod.status.conditions, "Ready", "False");
-    unready.filter(|one| one.reason != "ReadinessGatesNotReady")?.last_transition_time
 }
 
 /// The state of a pod's server, and why it waits.
@@ -225,7 +229,7 @@ fn lifecycle(
         return (ContainerState::Exited, None);
     }
     let Some(status) = server else { return (ContainerState::Waiting, Some(first_wait(pod, None, warning))) };
-    if node_lost_at(pod).is_some() {
+    if pod.node_lost_at().is_some() {
         return (ContainerState::Waiting, Some(Wait::NodeLost(pod.spec.node_name.clone())));
     }
     if status.state.running.is_some() {
@@ -336,7 +340,8 @@ fn describe(
         restarts: status.map(|status| status.restart_count.into()),
         out_of_memory: latest.is_some_and(|run| run.is_out_of_memory),
         started,
-        finished: node_lost_at(pod)
+        finished: pod
+            .node_lost_at()
             .filter(|_| is_current(pod))
             .or_else(|| runs.iter().rev().find_map(|run| run.exit?.0)),
         tty: server.tty,
@@ -351,6 +356,7 @@ fn describe(
         checks: Vec::from_iter(check),
         ..Details::default()
     };
+    let sidecars = pod.statuses().filter(|one| one.name != server.name && !pod.has_completed(one));
     let mut deployment = Deployment {
         id: pod.uid().to_owned(),
         name: pod.deployment(),
@@ -377,6 +383,7 @@ fn describe(
             eviction: (pod.status.reason == "Evicted").then(|| pod.status.message.trim().to_owned()),
             failed_liveness: liveness.and_then(|one| Some((one.last_timestamp?, one.message.clone()))),
             revised,
+            restarted_sidecars: sidecars.filter_map(to_restarted_sidecar).collect(),
         })),
         ..Deployment::default()
     };

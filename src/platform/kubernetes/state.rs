@@ -202,9 +202,7 @@ impl ClusterState {
             entry.events.push_back((self.version, event(&entry.pod, action, Some(self.clock))));
         }
         if let Some(controller) = key.and_then(|key| self.controllers.get_mut(&key)) {
-            let server =
-                entry.pod.server(self.chosen.as_deref()).and_then(|one| entry.pod.status_of(&one.name));
-            controller.restarts += server.map_or(0, |status| u64::from(status.restart_count));
+            controller.restarts += entry.pod.restarts();
             let starts = entry.events_after(0).filter(|event| event.action == ContainerAction::Start);
             let past = &mut controller.past_restarts;
             past.extend(starts.skip(1).filter_map(|event| event.time));

@@ -6,6 +6,7 @@
 //! * Without a stream permit, the reader requests the new lines every few seconds.
 //! * The kubelet reports its errors inside a successful response, as a line without a time.
 
+use std::pin::pin;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -35,6 +36,9 @@ const STATUS_DELAY: Duration = Duration::from_millis(200);
 
 /// How long after the end of a followed response the cache may take to show that the run has ended.
 const EXIT_DELAY: Duration = Duration::from_secs(3);
+
+/// A request without a response for this long stops holding up other logs. The API server tries a dead node for 30 s.
+const SLOW_RESPONSE: Duration = Duration::from_secs(5);
 
 /// The time between two requests of a reader that does not follow.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
@@ -219,6 +223,8 @@ pub(super) struct RunReader {
     /// Whether the node has refused a stream for lack of inotify instances.
     must_poll: bool,
     failures: u32,
+    /// Whether the latest request has failed only after [`SLOW_RESPONSE`].
+    has_failed_slowly: bool,
 }
 
 impl RunReader {
@@ -269,6 +275,7 @@ impl RunReader {
             is_following: true,
             must_poll: false,
             failures: 0,
+            has_failed_slowly: false,
         }
     }
 
@@ -369,7 +376,8 @@ impl RunReader {
         backoff: &mut Backoff,
     ) -> Result<Option<ReaderEnd>, Stopped> {
         let is_denied = matches!(error, ClusterError::Forbidden { .. } | ClusterError::Unauthorized { .. });
-        let failures = if is_denied { MAX_FAILURES.max(self.failures + 1) } else { self.failures + 1 };
+        let is_lasting = is_denied || self.has_failed_slowly && self.shared.mode.once;
+        let failures = if is_lasting { MAX_FAILURES.max(self.failures + 1) } else { self.failures + 1 };
         let is_news = self.failures < MAX_FAILURES && failures >= MAX_FAILURES;
         // Every pod would report a missing permission in the same words.
         let is_repeated = is_news
@@ -448,12 +456,25 @@ impl RunReader {
     }
 
     async fn request(&mut self, query: LogQuery) -> Result<Result<ResponseBody, ClusterError>, Stopped> {
-        let (shared, name) = (self.shared.clone(), self.name.clone());
-        self.wait(async move {
-            let _permit = shared.requests.acquire().await;
-            shared.cluster.log([&name.namespace, &name.pod, &name.container], query).await
-        })
-        .await
+        let shared = self.shared.clone();
+        let name = self.name.clone();
+        let permit = self.wait(shared.requests.acquire()).await?;
+        let mut response = pin!(shared.cluster.log([&name.namespace, &name.pod, &name.container], query));
+        self.has_failed_slowly = false;
+        if let Ok(result) = self.wait(timeout(SLOW_RESPONSE, &mut response)).await? {
+            return Ok(result);
+        }
+
+        drop(permit);
+        self.idle.reset(Instant::now().into_std());
+        let lost_node =
+            self.state.borrow().pod(&name.uid).and_then(|entry| entry.pod.lost_node()).map(str::to_owned);
+        let result = match lost_node {
+            Some(node) => Err(ClusterError::NodeLost(node)),
+            None => self.wait(response).await?,
+        };
+        self.has_failed_slowly = result.is_err();
+        Ok(result)
     }
 
     /// Makes one request, and sends its new lines. With `is_confirming`, a rotation at the very end has lost nothing.

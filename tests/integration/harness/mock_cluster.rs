@@ -22,6 +22,8 @@ pub struct Objects {
     pub logs: HashMap<String, String>,
     /// The status for each path that contains a text.
     pub refusals: Vec<(&'static str, u16)>,
+    /// Replies that each answer one request whose path contains a text.
+    pub faults: Vec<(&'static str, HttpReply)>,
     /// Answer the watches of all kinds, as a test that outlasts the client's timeout needs.
     pub answers_all_watches: bool,
 }
@@ -98,7 +100,11 @@ impl MockCluster {
 fn answer(objects: &Mutex<Objects>, request: &RecordedRequest) -> HttpReply {
     let (path, query) = request.path.split_once('?').unwrap_or((&request.path, ""));
     let parameter = |name: &str| query.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='));
-    let (parts, own) = (Vec::from_iter(path.split('/')), objects.lock().unwrap());
+    let parts = Vec::from_iter(path.split('/'));
+    let mut own = objects.lock().unwrap();
+    if let Some(at) = own.faults.iter().position(|(part, _)| path.contains(part)) {
+        return own.faults.remove(at).1;
+    }
     let status = |code: u16, message: &str| {
         HttpReply::json(code, &json!({ "kind": "Status", "code": code, "message": message }))
     };
