@@ -28,7 +28,8 @@ pub(super) fn restore_outcomes(batch: &mut Batch) {
 /// Removes the last fields of each row that only repeat its id or number. Sinks have appended them to the line's text.
 pub(super) fn remove_ids(batch: &mut Batch, id_of: impl Fn(&Batch, &Row) -> Option<EventId>) {
     for at in 0..batch.rows.len() {
-        let (text, row) = (&batch.text, &batch.rows[at]);
+        let text = &batch.text;
+        let row = &batch.rows[at];
         let Some(id) = id_of(batch, row) else { continue };
         let is_appended = |field: &&RecordField| match field.value {
             Cell::Text(span) => str::from_utf8(text.stored(span)).ok().and_then(EventId::parse) == Some(id),
