@@ -13,7 +13,9 @@ metadata: { name: mcpp }
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: { name: mcpp }
-rules: [ { apiGroups: [""], resources: [pods], verbs: [list, watch] } ]
+rules:
+  - { apiGroups: [""], resources: [pods], verbs: [list, watch] }
+  - { apiGroups: [apps], resources: [deployments, statefulsets, daemonsets], verbs: [list, watch] }
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -51,6 +53,7 @@ spec:
         - name: mcpp
           image: mcpp
           env:
+            - { name: MCPP_API, value: "[::]:9600" }   # IPv4 and IPv6
             - { name: NODE_NAME, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
             - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
           envFrom:

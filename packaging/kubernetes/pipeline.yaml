@@ -28,4 +28,4 @@ sinks:
     spool: { max_size: 512MiB }       # buffer on the node's disk during outages
   scrape:
     stages: [ { metrics: { labels: [io.kubernetes.pod.namespace] } } ]
-    prometheus: { listen: "0.0.0.0:9598" }
+    prometheus: { listen: "[::]:9598" }   # IPv4 and IPv6
