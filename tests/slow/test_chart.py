@@ -2,11 +2,14 @@
 
 import json
 import os
+import re
 import subprocess
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
-from harness import MCPP, ROOT, ClusterCase, Sink, run, scrape, until
+from harness import MCPP, ClusterCase, Sink, free_port, run, scrape, until
+from test_chart_templates import CHART, RELEASED_CHART
 from workloads import (
     IDLE,
     apply,
@@ -24,7 +27,27 @@ LONG_NAME = "a-server-whose-name-is-so-long-that-its-pods-lose-their-hash"
 
 def pod_address(part: str, port: int) -> str:
     [pod] = get("--namespace", "mcpp", "pods", "--selector", f"app.kubernetes.io/component={part}")["items"]
-    return f"{pod['status']['podIP']}:{port}"
+    host = pod["status"]["podIP"]
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+
+def upgrade(*flags: object, chart: Path = CHART) -> str:
+    return run("helm", "upgrade", "--install", "--wait", "--namespace", "mcpp", "mcpp", chart, *flags)
+
+
+def change(values: str) -> str:
+    return upgrade("--reuse-values", "--set", values)
+
+
+def volumes() -> dict[str, str]:
+    """The volume of each pod that has a claim."""
+    bound = {one["metadata"]["name"]: one["spec"]["volumeName"] for one in get("--namespace", "mcpp", "pvc")["items"]}
+    return {
+        pod["metadata"]["name"]: bound[volume["persistentVolumeClaim"]["claimName"]]
+        for pod in get("--namespace", "mcpp", "pods")["items"]
+        for volume in pod["spec"]["volumes"]
+        if "persistentVolumeClaim" in volume
+    }
 
 
 class Chart(ClusterCase):
@@ -34,7 +57,7 @@ class Chart(ClusterCase):
     def test_the_chart_is_installed_and_upgraded_to_kafka(self) -> None:
         self.in_cluster(self.install_and_upgrade)
 
-    def helm(self, **values: Any) -> None:
+    def helm(self, chart: Path = CHART, **values: Any) -> None:
         name, tag = self.image("mcpp").split(":")
         values = {
             "image": {"repository": name, "tag": tag},
@@ -42,19 +65,13 @@ class Chart(ClusterCase):
             "monitor": {"storage": "", "alerts": {"notifications": {"webhook": self.pager.url}}},
             **values,
         }
-        file = self.write("values.json", json.dumps(values))
-        run(
-            "helm",
-            "upgrade",
-            "--install",
-            "--wait",
-            "--namespace",
-            "mcpp",
-            "--values",
-            file,
-            "mcpp",
-            ROOT / "packaging/helm/mcpp",
-        )
+        upgrade("--values", self.write("values.json", json.dumps(values)), chart=chart)
+
+    def start_sinks(self) -> None:
+        self.logs = self.enterContext(Sink())
+        self.pager = self.enterContext(Sink())
+        self.addCleanup(self.logs.shutdown)
+        self.addCleanup(self.pager.shutdown)
 
     def may(self, part: str, *request: str) -> bool:
         words = ["kubectl", "auth", "can-i", "--as", f"system:serviceaccount:mcpp:mcpp-{part}", *request]
@@ -65,9 +82,7 @@ class Chart(ClusterCase):
         return sorted((one["labels"].get("namespace"), one["labels"].get("deployment"), one["status"]) for one in alerts)
 
     def install_and_upgrade(self) -> None:
-        self.logs, self.pager = self.enterContext(Sink()), self.enterContext(Sink())
-        self.addCleanup(self.logs.shutdown)
-        self.addCleanup(self.pager.shutdown)
+        self.start_sinks()
         other = workload("prod/other", shell(calls(1, 0)))
         del other["spec"]["template"]["metadata"]["labels"]["mcpp.collect"]
         apply(
@@ -91,6 +106,8 @@ class Chart(ClusterCase):
             kubectl("--namespace", "mcpp", "exec", "mcpp-monitor-0", "--", "mcpp", "alerts", "--data-dir", "/var/lib/mcpp"),
         )
         for part in ("agent", "monitor"):
+            for kind in ("deployments", "statefulsets", "daemonsets"):
+                self.assertTrue(self.may(part, "watch", kind, "--all-namespaces"), (part, kind))
             for request in (
                 ("get", "secrets"),
                 ("create", "pods", "--subresource=exec"),
@@ -123,6 +140,89 @@ class Chart(ClusterCase):
         until("the page about the failing tool", self.pages)
         self.assertEqual(self.pages(), [("prod", "github", "firing")])
         run("helm", "uninstall", "--wait", "--namespace", "mcpp", "mcpp")
+
+    def refusal(self, values: str) -> str:
+        """The message of an upgrade that stops before it creates a revision."""
+        history = run("helm", "history", "--namespace", "mcpp", "mcpp")
+        with self.assertRaises(AssertionError) as caught:
+            change(values)
+        self.assertEqual(run("helm", "history", "--namespace", "mcpp", "mcpp"), history)
+        return str(caught.exception)
+
+    def change_with_remedy(self, values: str) -> None:
+        message = self.refusal(values)
+        commands = re.findall(r"^  (kubectl .*)", message, re.MULTILINE)
+        self.assertTrue(commands, message)
+        run("sh", "-ec", "\n".join(commands))
+        change(values)
+
+    def assert_each_line_arrives_once(self) -> None:
+        last = int(kubectl("--namespace", "prod", "exec", "deployment/counter", "--", "tail", "-n1", "/count"))
+        until(f"line {last + 1}", lambda: last + 1 in self.logs.numbers())
+        numbers = sorted(self.logs.numbers())
+        self.assertEqual(numbers, list(range(1, len(numbers) + 1)))
+
+    def test_the_released_chart_upgrades_with_its_offsets_and_volumes(self) -> None:
+        self.in_cluster(self.upgrade_released_chart)
+
+    def upgrade_released_chart(self) -> None:
+        self.start_sinks()
+        counter = shell('while :; do n=$((n + 1)); echo $n >>/count; echo "line $n"; sleep 0.5; done')
+        apply(*map(namespace, ("mcpp", "prod")), workload("prod/counter", counter), workload("prod/github", shell(calls(7, 0))))
+        kafka = {"brokers": [self.start_kafka("mcp-logs", 3)]}
+        self.helm(RELEASED_CHART, kafka=kafka, aggregator={"replicas": 1, "storage": "1.5Gi"})
+        await_ready("prod/counter")
+        self.assert_each_line_arrives_once()
+        until("seven calls", lambda: scrape(pod_address("aggregator", 9598), "mcp_tool_calls_total") == 7)
+        installed = volumes()
+        self.assertEqual(list(installed), ["mcpp-aggregator-0"])
+
+        self.assertIn('set kafka.readAs to ["unnamed"]', self.refusal("clusterName=east"))
+        self.assertNotIn("WARNING", upgrade("--reuse-values"))
+        self.assert_each_line_arrives_once()
+        self.assertEqual(volumes(), installed)
+        self.assertEqual(scrape(pod_address("aggregator", 9598), "mcp_tool_calls_total"), 7)
+
+        change("clusterName=east,kafka.readAs={unnamed},monitor.storage=1Gi")
+        until("the cluster's name", lambda: self.logs.events[-1].get("cluster") == "east")
+        self.assert_each_line_arrives_once()
+        self.assertIn('set kafka.readAs to ["unnamed","east"]', self.refusal("clusterName=west"))
+        installed["mcpp-monitor-0"] = volumes()["mcpp-monitor-0"]
+        upgrade("--reuse-values")
+
+        for values in ("aggregator.storage=1Gi", "aggregator.storageClass=fast", "monitor.storage=500Mi"):
+            self.assertIn("delete pvc", self.refusal(values))
+        self.change_with_remedy("aggregator.storage=3Gi,monitor.storage=2Gi,monitor.storageClass=standard")
+        self.assert_each_line_arrives_once()
+        self.assertEqual(volumes(), installed)
+        self.assertEqual(scrape(pod_address("aggregator", 9598), "mcp_tool_calls_total"), 7)
+
+        # Without a data directory, only the group's offsets prevent a replay.
+        self.change_with_remedy("aggregator.storage=,monitor.storage=")
+        self.assert_each_line_arrives_once()
+        self.assertEqual(volumes(), {})
+        self.change_with_remedy("aggregator.storage=3Gi,monitor.storage=2Gi")
+        self.assert_each_line_arrives_once()
+        self.assertEqual(volumes(), installed)
+
+        notes = upgrade("--dry-run=server", "--reuse-values", "--set=kafka.readAs={east}")
+        self.assertRegex(notes, 'WARNING: .* deliver the records of "east" again')
+
+    def test_the_chart_runs_with_only_ipv6(self) -> None:
+        with mock.patch.dict(os.environ, CLUSTER_FAMILY="ipv6"):
+            self.in_cluster(self.install_on_ipv6)
+
+    def install_on_ipv6(self) -> None:
+        apply(*map(namespace, ("mcpp", "prod")), workload("prod/github", shell(calls(0, 7))))
+        upgrade("--set", "image.repository=" + self.image("mcpp").replace(":", ",image.tag="))
+        kubectl("--namespace", "mcpp", "rollout", "status", "daemonset/mcpp-agent")
+        self.assertRegex(pod_address("agent", 9598), r"^\[fd97:")
+        until("the calls", lambda: scrape(pod_address("agent", 9598), "mcp_tool_calls_total") == 7)
+        port = free_port()
+        self.launch("kubectl", "--namespace", "mcpp", "port-forward", "daemonset/mcpp-agent", f"{port}:9598")
+        until("the calls through a port-forward", lambda: scrape(f"127.0.0.1:{port}", "mcp_tool_calls_total") == 7)
+        in_monitor = ("--namespace", "mcpp", "exec", "mcpp-monitor-0", "--", "mcpp")
+        until("the alert", lambda: "tool_failing" in kubectl(*in_monitor, "alerts", "--data-dir", "/var/lib/mcpp"))
 
 
 AUTODISCOVER = """

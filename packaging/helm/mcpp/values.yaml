@@ -1,9 +1,13 @@
-# docs/reference/kubernetes.md describes the parts.
+# docs/reference/kubernetes.md describes the parts. The notes of `helm install` and `helm upgrade` warn about unknown values.
 image:
   repository: ""          # required: the image of packaging/Dockerfile, in your registry
   tag: ""                 # default: the chart's appVersion
   pullPolicy: IfNotPresent
   pullSecrets: []         # names of Secrets
+
+# Becomes the field `cluster` of each event. Clusters that share a Kafka need different names: each then has its own consumer
+# groups, and reads only its own records. Before you name or rename an installed release with Kafka, see `kafka.readAs`.
+clusterName: ""
 
 # A Secret whose keys become variables, such as ${LOGS_TOKEN} in `sinks` or ${SLACK_URL} in `monitor.alerts`.
 secret: ""
@@ -13,6 +17,12 @@ select:
   serversOnly: true       # only the workloads of `mcpp logs --all`
   namespaces: []          # default: all
   labels: {}              # an empty value matches any
+
+# Stages as in a pipeline file. They run once for each event, after the chart's `parse`, `extract`, `redact` and `enrich`: in the
+# agents, and without Kafka also on the monitor's own copy of the logs. Metrics and alerts see the result, so put a filter for one
+# destination into that sink's `stages`. Helm sorts the keys of a map, so give dependent assignments separate `set` stages.
+stages: []
+#  - enrich: { fields: { environment: production } }
 
 # The destinations of the logs, as in a pipeline file. The aggregators write to them if there are any, else the agents.
 sinks: {}
@@ -25,6 +35,20 @@ kafka:
   brokers: []
   topic: mcp-logs
   settings: {}            # `tls`, `sasl` and `librdkafka`
+  # The clusters whose records this release reads besides its own; `unnamed` means those without a `clusterName`. The first
+  # entry, or else `clusterName`, names the consumer groups: NAMESPACE-RELEASE-PART.CLUSTER, or for `unnamed` NAMESPACE-RELEASE-PART.
+  # When an installed release gets the name `east`, `helm upgrade` stops until you choose. `helm template` and Argo CD cannot check.
+  #   [unnamed]  keeps the groups and their offsets. Leave it set, and in only one cluster of a Kafka.
+  #   [east]     starts new groups. They skip the unread records from before the upgrade, and repeat none.
+  readAs: []
+
+# For the pods of all parts, in the syntax of Kubernetes. `agent`, `aggregator` and `monitor` take the same six keys, which add to these.
+env: []                   # such as [ { name: AWS_REGION, value: eu-west-1 } ]
+envFrom: []
+extraVolumes: []          # the names `pipeline`, `data` and `logs` are taken
+extraVolumeMounts: []     # outside /etc/mcpp
+podAnnotations: {}
+podLabels: {}
 
 agent:
   enabled: true
@@ -32,17 +56,41 @@ agent:
   dataDir: ""             # on each node; default: /var/lib/mcpp-NAMESPACE-RELEASE
   nodeSelector: { kubernetes.io/os: linux }
   tolerations: [ { operator: Exists } ]
+  affinity: {}
+  priorityClassName: ""   # an existing class, instead of `priority`
+  serviceAccount:
+    create: true          # false uses an existing account; the chart still grants its permissions
+    name: ""              # default: RELEASE-PART
+    annotations: {}       # such as eks.amazonaws.com/role-arn or iam.gke.io/gcp-service-account
+  podSecurityContext: {}  # merged into the chart's
+  securityContext: {}     # the same, for mcpp's container
+  initContainers: []
+  extraContainers: []
+  dnsConfig: {}
+  hostAliases: []
   resources:
     requests: { cpu: 50m, memory: 128Mi }
     limits: { cpu: "1", memory: 256Mi }
 
-# Runs only with Kafka.
+# Runs only with Kafka. Without a name or annotations in `serviceAccount`, it uses the namespace's default account.
 aggregator:
   replicas: 2
+  topologySpreadConstraints: []
+  # A StatefulSet's storage is immutable. After a change, `helm upgrade` stops and prints the commands to run first. With
+  # `helm template` or Argo CD, delete the StatefulSet yourself; its volumes stay.
   storage: 2Gi            # for each one's counters and spool; "" keeps them only as long as the pod
   storageClass: ""
   nodeSelector: {}
   tolerations: []
+  affinity: {}
+  priorityClassName: ""
+  serviceAccount: { create: true, name: "", annotations: {} }
+  podSecurityContext: {}
+  securityContext: {}
+  initContainers: []
+  extraContainers: []
+  dnsConfig: {}
+  hostAliases: []
   resources:
     requests: { cpu: 250m, memory: 256Mi }
     limits: { memory: 512Mi }
@@ -50,10 +98,20 @@ aggregator:
 monitor:
   enabled: true
   alerts: {}              # the contents of an alerts file, such as `notifications`
+  # `helm upgrade` can add storage to a monitor without any. Other changes work as for the aggregators.
   storage: 1Gi            # for alert state and silences; with "", a new pod notifies again
   storageClass: ""
   nodeSelector: {}
   tolerations: []
+  affinity: {}
+  priorityClassName: ""
+  serviceAccount: { create: true, name: "", annotations: {} }
+  podSecurityContext: {}
+  securityContext: {}
+  initContainers: []
+  extraContainers: []
+  dnsConfig: {}
+  hostAliases: []
   resources:
     requests: { cpu: 100m, memory: 256Mi }
     limits: { memory: 1Gi }

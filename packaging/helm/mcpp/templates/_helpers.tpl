@@ -1,11 +1,15 @@
-{{/* Each of these takes a dict with `root`, the chart's context, and `part`: agent, aggregator or monitor. */}}
+{{/*
+A template for one part takes a dict with `root`, the chart's context, and `part`: agent, aggregator or monitor.
+
+`helm upgrade --reuse-values` supplies the defaults of the installed chart, so any value that a released chart lacks may be absent.
+*/}}
 
 {{- define "mcpp.name" -}}
 {{ .root.Release.Name | trunc 40 | trimSuffix "-" }}-{{ .part }}
 {{- end }}
 
 {{/* The name of an object that has no namespace. */}}
-{{- define "mcpp.clusterName" -}}
+{{- define "mcpp.qualifiedName" -}}
 {{ .root.Release.Namespace }}-{{ include "mcpp.name" . }}
 {{- end }}
 
@@ -21,6 +25,20 @@ namespace: {{ .root.Release.Namespace }}
 labels: {{- include "mcpp.selector" . | nindent 2 }}
 {{- end }}
 
+{{/* The parts that have a StatefulSet, as JSON. */}}
+{{- define "mcpp.statefulParts" -}}
+{{ list (and .Values.kafka.brokers .Values.aggregator.replicas "aggregator") (and .Values.monitor.enabled "monitor") | compact | toJson }}
+{{- end }}
+
+{{/* The stages after `extract` for a line from a pod's log. Records from the topic have passed them. */}}
+{{- define "mcpp.stages" -}}
+- redact: {}
+- enrich: { labels: true, image: true{{ with .Values.clusterName }}, fields: { cluster: {{ quote . }} }{{ end }} }
+{{- with .Values.stages }}
+{{ toYaml . }}
+{{- end }}
+{{- end }}
+
 {{/* The settings that connect to Kafka, as members of a map. */}}
 {{- define "mcpp.kafka" -}}
 {{ merge (dict "brokers" .Values.kafka.brokers) .Values.kafka.settings | toYaml }}
@@ -31,7 +49,7 @@ labels: {{- include "mcpp.selector" . | nindent 2 }}
 {{- if hasKey .Values.sinks "scrape" }}{{ fail "the chart has a sink named scrape; choose another name" }}{{ end -}}
 scrape:
   stages: [ { metrics: tools } ]
-  prometheus: { listen: "0.0.0.0:9598" }
+  prometheus: { listen: "[::]:9598" }
 {{- with .Values.sinks }}
 {{ toYaml . }}
 {{- end }}
@@ -41,28 +59,83 @@ scrape:
 apiVersion: v1
 kind: ConfigMap
 metadata: {{- include "mcpp.metadata" . | nindent 2 }}
+  # The next upgrade compares its values with these.
+  annotations:
+    mcpp.cluster: {{ include "mcpp.cluster" .root | quote }}
+    mcpp.read-as: {{ include "mcpp.readAs" .root | quote }}
 data:
   pipeline.yaml: | {{- include (print "mcpp.pipeline." .part) .root | nindent 4 }}
 {{- end }}
 
-{{/* Grants `rules` to the part's service account: in each of `namespaces`, or else in the whole cluster. */}}
-{{- define "mcpp.rbac" -}}
+{{/* Empty for aggregators that use the namespace's default account, with its pull secrets and cloud identity. */}}
+{{- define "mcpp.serviceAccountName" -}}
+{{- $account := (get .root.Values .part).serviceAccount | default dict }}
+{{- if or (ne .part "aggregator") $account.name $account.annotations }}
+{{- $account.name | default (include "mcpp.name" .) }}
+{{- end }}
+{{- end }}
+
+{{- define "mcpp.serviceAccount" -}}
+{{- $account := (get .root.Values .part).serviceAccount | default dict }}
+{{- if and (include "mcpp.serviceAccountName" .) (dig "create" true $account) -}}
 apiVersion: v1
 kind: ServiceAccount
-metadata: {{- include "mcpp.metadata" . | nindent 2 }}
+metadata:
+  name: {{ include "mcpp.serviceAccountName" . }}
+  namespace: {{ .root.Release.Namespace }}
+  labels: {{- include "mcpp.selector" . | nindent 4 }}
+  annotations: {{ include "mcpp.mergeStrings" (list $account.annotations) }}
+{{- end }}
+{{- end }}
+
+{{/* Grants `rules` to the part's service account: in each of `namespaces`, or else in the whole cluster. */}}
+{{- define "mcpp.rbac" -}}
+{{ include "mcpp.serviceAccount" . }}
 {{- range $namespace := .namespaces | default (list "") | uniq }}
 {{- $kind := empty $namespace | ternary "ClusterRole" "Role" }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: {{ $kind }}
-metadata: { name: {{ include "mcpp.clusterName" $ }}{{ with $namespace }}, namespace: {{ quote . }}{{ end }} }
+metadata: { name: {{ include "mcpp.qualifiedName" $ }}{{ with $namespace }}, namespace: {{ quote . }}{{ end }} }
 rules: {{- toYaml $.rules | nindent 2 }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: {{ $kind }}Binding
-metadata: { name: {{ include "mcpp.clusterName" $ }}{{ with $namespace }}, namespace: {{ quote . }}{{ end }} }
-roleRef: { apiGroup: rbac.authorization.k8s.io, kind: {{ $kind }}, name: {{ include "mcpp.clusterName" $ }} }
-subjects: [ { kind: ServiceAccount, name: {{ include "mcpp.name" $ }}, namespace: {{ $.root.Release.Namespace }} } ]
+metadata: { name: {{ include "mcpp.qualifiedName" $ }}{{ with $namespace }}, namespace: {{ quote . }}{{ end }} }
+roleRef: { apiGroup: rbac.authorization.k8s.io, kind: {{ $kind }}, name: {{ include "mcpp.qualifiedName" $ }} }
+subjects: [ { kind: ServiceAccount, name: {{ include "mcpp.serviceAccountName" $ }}, namespace: {{ $.root.Release.Namespace }} } ]
+{{- end }}
+{{- end }}
+
+{{/* Merges a list of maps; the last wins. Values become strings, because `--set` makes `true` a boolean. */}}
+{{- define "mcpp.mergeStrings" -}}
+{{- $merged := dict }}
+{{- range compact . }}
+  {{- range $key, $value := . }}
+    {{- $_ := set $merged $key (kindIs "string" $value | ternary $value (toJson $value)) }}
+    {{- if kindIs "invalid" $value }}{{ $_ = unset $merged $key }}{{ end }}
+  {{- end }}
+{{- end }}
+{{- toJson $merged }}
+{{- end }}
+
+{{/* The part's variables. The last of one name wins, because server-side apply refuses duplicates. */}}
+{{- define "mcpp.env" -}}
+{{- $builtIn := list
+  (dict "name" "MCPP_API" "value" "[::]:9600")
+  (dict "name" "NODE_NAME" "valueFrom" (dict "fieldRef" (dict "fieldPath" "spec.nodeName")))
+  (dict "name" "POD_NAME" "valueFrom" (dict "fieldRef" (dict "fieldPath" "metadata.name"))) }}
+{{- $names := list }}
+{{- $byName := dict }}
+{{- range list $builtIn .root.Values.env (get .root.Values .part).env | compact }}
+  {{- if not (kindIs "slice" .) }}{{ fail "env is not a list; write [ { name: NAME, value: TEXT } ]" }}{{ end }}
+  {{- range . }}
+    {{- $names = append $names .name }}
+    {{- $_ := set $byName .name . }}
+  {{- end }}
+{{- end }}
+{{- range uniq $names }}
+- {{ get $byName . | toJson }}
 {{- end }}
 {{- end }}
 
@@ -70,22 +143,28 @@ subjects: [ { kind: ServiceAccount, name: {{ include "mcpp.name" $ }}, namespace
 {{- define "mcpp.pod" -}}
 {{- $values := .root.Values }}
 {{- $own := get $values .part }}
-{{- $isAgent := eq .part "agent" -}}
+{{- $isAgent := eq .part "agent" }}
+{{- $scrape := dict "prometheus.io/scrape" "true" "prometheus.io/port" (.counts | ternary "9598" "9600") }}
+{{- /* A changed pipeline replaces the pods. */}}
+{{- $checksum := dict "checksum/pipeline" (include (print "mcpp.pipeline." .part) .root | sha256sum) -}}
 metadata:
-  labels: {{- include "mcpp.selector" . | nindent 4 }}
-  annotations:
-    # A changed pipeline replaces the pods.
-    checksum/pipeline: {{ include (print "mcpp.pipeline." .part) .root | sha256sum | quote }}
-    prometheus.io/scrape: "true"
-    prometheus.io/port: {{ .counts | ternary "9598" "9600" | quote }}
+  labels: {{ include "mcpp.mergeStrings" (list $values.podLabels $own.podLabels (include "mcpp.selector" . | fromYaml)) }}
+  annotations: {{ include "mcpp.mergeStrings" (list $scrape $values.podAnnotations $own.podAnnotations $checksum) }}
 spec:
   {{- if eq .part "aggregator" }}
   automountServiceAccountToken: false
-  {{- else }}
-  serviceAccountName: {{ include "mcpp.name" . }}
   {{- end }}
-  {{- if and $isAgent $own.priority }}
-  priorityClassName: {{ include "mcpp.clusterName" . }}
+  {{- /* An omitted name would be restored from the deprecated field `serviceAccount`. */}}
+  serviceAccountName: {{ include "mcpp.serviceAccountName" . | default "default" }}
+  {{- if $own.priorityClassName }}
+  priorityClassName: {{ quote $own.priorityClassName }}
+  {{- else if and $isAgent $own.priority }}
+  priorityClassName: {{ include "mcpp.qualifiedName" . }}
+  {{- end }}
+  {{- range $key, $value := pick $own "affinity" "topologySpreadConstraints" "initContainers" "dnsConfig" "hostAliases" }}
+  {{- if $value }}
+  {{ $key }}: {{ toJson $value }}
+  {{- end }}
   {{- end }}
   # A Service named mcpp would set MCPP_PORT, and mcpp reads MCPP_* as flags.
   enableServiceLinks: false
@@ -94,23 +173,21 @@ spec:
   imagePullSecrets: [ {{- range $values.image.pullSecrets }} { name: {{ quote . }} },{{ end }} ]
   # mcpp drains for 20 s.
   terminationGracePeriodSeconds: 30
+  {{- $user := dict "runAsNonRoot" true "runAsUser" 10001 "runAsGroup" 10001 "fsGroup" 10001 "fsGroupChangePolicy" "OnRootMismatch" }}
   {{- if $isAgent }}
   # Root owns the log files and the data directory, so this user needs no capability.
-  securityContext: { runAsUser: 0, runAsGroup: 0 }
-  {{- else }}
-  securityContext: { runAsNonRoot: true, runAsUser: 10001, runAsGroup: 10001, fsGroup: 10001, fsGroupChangePolicy: OnRootMismatch }
+  {{- $user = dict "runAsUser" 0 "runAsGroup" 0 }}
   {{- end }}
+  securityContext: {{ $own.podSecurityContext | default dict | mergeOverwrite $user | toJson }}
   containers:
     - name: mcpp
       image: {{ print (required "set image.repository to the image of packaging/Dockerfile" $values.image.repository) ":" ($values.image.tag | default .root.Chart.AppVersion) | quote }}
       imagePullPolicy: {{ $values.image.pullPolicy }}
       args: [run, /etc/mcpp/pipeline.yaml, --data-dir, /var/lib/mcpp]
-      env:
-        - { name: MCPP_API, value: "0.0.0.0:9600" }
-        - { name: NODE_NAME, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
-        - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
-      {{- with $values.secret }}
-      envFrom: [ { secretRef: { name: {{ quote . }} } } ]
+      env: {{- include "mcpp.env" . | trim | nindent 8 }}
+      {{- $secret := empty $values.secret | ternary list (list (dict "secretRef" (dict "name" (toString $values.secret)))) }}
+      {{- with concat $secret ($values.envFrom | default list) ($own.envFrom | default list) }}
+      envFrom: {{ toJson . }}
       {{- end }}
       ports:
         - { name: api, containerPort: 9600 }
@@ -119,18 +196,25 @@ spec:
         {{- end }}
       livenessProbe: { httpGet: { path: /healthz, port: api }, timeoutSeconds: 5, failureThreshold: 6 }
       readinessProbe: { httpGet: { path: /readyz, port: api }, timeoutSeconds: 5 }
-      resources: {{ toJson $own.resources }}
-      securityContext:
-        capabilities: { drop: [ALL] }
-        allowPrivilegeEscalation: false
-        readOnlyRootFilesystem: true
-        seccompProfile: { type: RuntimeDefault }
+      resources: {{ pick ($own.resources | default dict) "requests" "limits" "claims" | toJson }}
+      {{- $restricted := dict
+        "capabilities" (dict "drop" (list "ALL"))
+        "allowPrivilegeEscalation" false
+        "readOnlyRootFilesystem" true
+        "seccompProfile" (dict "type" "RuntimeDefault") }}
+      securityContext: {{ $own.securityContext | default dict | mergeOverwrite $restricted | toJson }}
       volumeMounts:
         - { name: pipeline, mountPath: /etc/mcpp, readOnly: true }
         - { name: data, mountPath: /var/lib/mcpp }
         {{- if $isAgent }}
         - { name: logs, mountPath: /var/log/pods, readOnly: true }
         {{- end }}
+        {{- range concat ($values.extraVolumeMounts | default list) ($own.extraVolumeMounts | default list) }}
+        - {{ toJson . }}
+        {{- end }}
+    {{- range $own.extraContainers }}
+    - {{ toJson . }}
+    {{- end }}
   volumes:
     - { name: pipeline, configMap: { name: {{ include "mcpp.name" . }} } }
     {{- if $isAgent }}
@@ -142,6 +226,11 @@ spec:
         type: DirectoryOrCreate
     {{- else if not $own.storage }}
     - { name: data, emptyDir: {} }
+    {{- else if include "mcpp.separateClaim" . }}
+    - { name: data, persistentVolumeClaim: { claimName: {{ include "mcpp.separateClaim" . }} } }
+    {{- end }}
+    {{- range concat ($values.extraVolumes | default list) ($own.extraVolumes | default list) }}
+    - {{ toJson . }}
     {{- end }}
 {{- end }}
 
@@ -149,6 +238,7 @@ spec:
 {{- define "mcpp.statefulSet" -}}
 {{- $own := get .root.Values .part }}
 {{- include "mcpp.configMap" . }}
+{{- include "mcpp.claim" . }}
 ---
 apiVersion: v1
 kind: Service
@@ -168,14 +258,9 @@ spec:
   selector:
     matchLabels: {{- include "mcpp.selector" . | nindent 6 }}
   template: {{- include "mcpp.pod" . | nindent 4 }}
-  {{- if $own.storage }}
+  {{- if and $own.storage (not (include "mcpp.separateClaim" .)) }}
   volumeClaimTemplates:
     - metadata: { name: data }
-      spec:
-        accessModes: [ReadWriteOnce]
-        resources: { requests: { storage: {{ $own.storage }} } }
-        {{- with $own.storageClass }}
-        storageClassName: {{ quote . }}
-        {{- end }}
+      spec: {{- include "mcpp.claimSpec" $own | nindent 8 }}
   {{- end }}
 {{- end }}

@@ -12,8 +12,10 @@ sources:
 stages:
   - parse: auto
   - extract: tools
-  - redact: {}
-  - enrich: { labels: true, image: true }
+  {{- include "mcpp.stages" . | nindent 2 }}
+  {{- if and .Values.kafka.brokers .Values.clusterName }}
+  - enrich: { fields: { mcpp_cluster: {{ quote .Values.clusterName }} } }
+  {{- end }}
 sinks:
 {{- if .Values.kafka.brokers }}
   topic:
@@ -30,14 +32,15 @@ sinks:
 {{- if .Values.agent.enabled }}
 {{- $part := dict "root" . "part" "agent" "counts" (empty .Values.kafka.brokers) }}
 {{- $pods := dict "apiGroups" (list "") "resources" (list "pods") "verbs" (list "list" "watch") }}
-{{ include "mcpp.rbac" (merge (dict "rules" (list $pods)) $part) }}
+{{- $workloads := dict "apiGroups" (list "apps") "resources" (list "deployments" "statefulsets" "daemonsets") "verbs" (list "list" "watch") }}
+{{ include "mcpp.rbac" (merge (dict "rules" (list $pods $workloads)) $part) }}
 ---
 {{ include "mcpp.configMap" $part }}
-{{- with .Values.agent.priority }}
+{{- with and (not .Values.agent.priorityClassName) .Values.agent.priority }}
 ---
 apiVersion: scheduling.k8s.io/v1
 kind: PriorityClass
-metadata: { name: {{ include "mcpp.clusterName" $part }} }
+metadata: { name: {{ include "mcpp.qualifiedName" $part }} }
 value: {{ int . }}
 description: Keeps mcpp's agent on a full node.
 {{- end }}

@@ -14,12 +14,19 @@ sources:
   agents:
     kafka: {{- include "mcpp.kafka" . | nindent 6 }}
       topics: [{{ quote .Values.kafka.topic }}]
-      group: {{ include "mcpp.clusterName" (dict "root" . "part" "monitor") }}
+      group: {{ include "mcpp.group" (dict "root" . "part" "monitor") }}
       group_instance_id: ${POD_NAME}
+    stages:
+      - {{ include "mcpp.clusterFilter" . }}
 {{- end }}
 stages:
   - parse: auto
   - extract: tools
+  {{- if and (not .Values.kafka.brokers) (or .Values.stages .Values.clusterName) }}
+  # Lifecycle events bypass the stages, as they do with Kafka.
+  - when: not exists(event.kind) or exists(tool.name)
+    stages: {{- include "mcpp.stages" . | nindent 6 }}
+  {{- end }}
 alerts: {{- .Values.monitor.alerts | default true | toYaml | nindent 2 }}
 {{- end }}
 

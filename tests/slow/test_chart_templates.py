@@ -1,0 +1,216 @@
+"""Renders packaging/helm without a cluster, and runs the rendered pipelines."""
+
+import json
+import re
+import shutil
+import subprocess
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+from harness import MCPP, ROOT, Case, Sink, free_port, run, scrape, until
+
+CHART = ROOT / "packaging/helm/mcpp"
+# The chart of commit 31ece3fb.
+RELEASED_CHART = ROOT / "fixtures/released-chart"
+# .ci/run installs Helm here too.
+HELM_PREFIX = ROOT / "target/kubernetes-helm-4.2.0"
+KAFKA = {"brokers": ["127.0.0.1:9092"]}
+WORKLOADS = {"agent": "DaemonSet", "aggregator": "StatefulSet", "monitor": "StatefulSet"}
+# Helm is the YAML parser, because Python's standard library has none.
+TO_JSON = """
+{{- $all := list }}
+{{- range splitList "\\n---\\n" .Values.text }}{{ $all = fromYaml . | append $all }}{{ end }}
+{{- dict "documents" (compact $all) | toJson }}
+"""
+
+
+def pod(objects: dict[str, Any], part: str) -> Any:
+    return objects[f"{WORKLOADS[part]}/one-{part}"]["spec"]["template"]
+
+
+class ChartTemplates(Case):
+    def setUp(self) -> None:
+        super().setUp()
+        if not (HELM_PREFIX / "bin/helm").exists():
+            run("micromamba", "create", "--yes", "--prefix", HELM_PREFIX, "--channel", "conda-forge", "kubernetes-helm=4.2.0")
+        self.env |= {"KUBECONFIG": str(self.write("kubeconfig", "")), "POD_NAME": "pod-0", "NODE_NAME": "node-1"}
+        self.write("parser/Chart.yaml", "{apiVersion: v2, name: parser, version: 1.0.0}")
+        self.write("parser/templates/json.yaml", TO_JSON)
+
+    def helm(self, *arguments: object) -> str:
+        return run(HELM_PREFIX / "bin/helm", *arguments, env=self.env)
+
+    def documents(self, text: str) -> Any:
+        output = self.helm("template", self.dir / "parser", f"--set-file=text={self.write('text', text)}")
+        return json.loads(output[output.index("{") :])["documents"]
+
+    def install(self, chart: Path = CHART, **values: Any) -> Any:
+        file = self.write("values.json", json.dumps(values))
+        flags = ("--dry-run=client", "--namespace=logs", "--output=json", "--set=image.repository=mcpp")
+        return json.loads(self.helm("install", "one", chart, "--values", file, *flags))
+
+    def render(self, chart: Path = CHART, /, **values: Any) -> dict[str, Any]:
+        objects = self.documents(self.install(chart, **values)["manifest"])
+        return {f"{one['kind']}/{one['metadata']['name']}": one for one in objects}
+
+    def pipeline(self, objects: dict[str, Any], part: str) -> Any:
+        return self.documents(objects[f"ConfigMap/one-{part}"]["data"]["pipeline.yaml"])[0]
+
+    def warnings(self, **values: Any) -> list[str]:
+        lines = self.install(**values)["info"]["notes"].splitlines()
+        return [line.removeprefix("WARNING: unknown value ") for line in lines if line.startswith("WARNING")]
+
+    def test_released_defaults_render_the_same_objects(self) -> None:
+        """`--reuse-values` renders with the installed chart's defaults."""
+        reused = shutil.copytree(CHART, self.dir / "reused")
+        shutil.copy(RELEASED_CHART / "values.yaml", reused)
+        for kafka in ({}, KAFKA):
+            self.assertEqual(self.render(reused, kafka=kafka), self.render(kafka=kafka))
+
+    def test_released_values_keep_names_claims_and_groups(self) -> None:
+        for storage in ({}, {"storage": ""}, {"storage": "3Gi", "storageClass": "fast"}):
+            old = self.render(RELEASED_CHART, kafka=KAFKA, aggregator=storage, monitor=storage)
+            new = self.render(kafka=KAFKA, aggregator=storage, monitor=storage)
+            self.assertEqual(old.keys(), new.keys())
+            for part in ("aggregator", "monitor"):
+                self.assertEqual(*(one[f"StatefulSet/one-{part}"]["spec"] | {"template": None} for one in (old, new)))
+                self.assertEqual(*(self.pipeline(one, part)["sources"]["agents"]["kafka"] for one in (old, new)))
+
+    def test_the_first_name_decides_the_groups(self) -> None:
+        for read_as, suffix in (([], ".east"), (["unnamed", "west"], ""), (["west"], ".west")):
+            objects = self.render(clusterName="east", kafka=KAFKA | {"readAs": read_as})
+            for part in ("aggregator", "monitor"):
+                self.assertEqual(self.pipeline(objects, part)["sources"]["agents"]["kafka"]["group"], f"logs-one-{part}{suffix}")
+        with self.assertRaisesRegex(AssertionError, 'invalid name "east,west"'):
+            self.render(clusterName="east,west")
+
+    def test_pipelines_are_valid(self) -> None:
+        stages = [
+            {"parse": {"regex": r"user=(?P<user>\w+)"}},
+            {"extract": {"rules": [{"phrase": "Ran {tool}"}]}},
+            {"set": {"origin": "image"}},
+            {"dedupe": {"within": "5s"}},
+        ]
+        cases: list[dict[str, Any]] = [{}, {"clusterName": 7}, {"clusterName": "east", "stages": stages}]
+        for kafka in ({}, KAFKA):
+            for values in cases:
+                for name, one in self.render(kafka=kafka, **values).items():
+                    if one["kind"] == "ConfigMap":
+                        self.mcpp("check", self.write(f"{name}.yaml", one["data"]["pipeline.yaml"]))
+
+    def test_unknown_values_are_warnings(self) -> None:
+        agent: dict[str, Any] = {"serviceAccount": {"anotations": {}}, "resources": {"limit": {}}}
+        self.assertEqual(
+            self.warnings(agent=agent, clustername="east", kafka={"broker": []}, imagePullSecrets=[], zzz={"a": 1}),
+            [
+                "agent.resources.limit; did you mean agent.resources.limits?",
+                "agent.serviceAccount.anotations; did you mean agent.serviceAccount.annotations?",
+                "clustername; did you mean clusterName?",
+                "imagePullSecrets; did you mean image.pullSecrets?",
+                "kafka.broker; did you mean kafka.brokers?",
+                "zzz",
+            ],
+        )
+
+    def test_defaults_and_free_form_maps_are_known(self) -> None:
+        free = {"any": "key"}
+        values = {"global": free, "sinks": free, "select": {"labels": free}, "monitor": {"alerts": free, "podLabels": free}}
+        self.assertEqual(self.warnings(**values), [])
+
+    def test_pod_values_reach_each_part(self) -> None:
+        def additions(name: str) -> dict[str, Any]:
+            return {
+                "env": [{"name": "WINNER", "value": name}, {"name": name, "value": "1"}],
+                "envFrom": [{"secretRef": {"name": name}}],
+                "extraVolumes": [{"name": name, "emptyDir": {}}],
+                "extraVolumeMounts": [{"name": name, "mountPath": f"/{name}"}],
+                "podAnnotations": {name: 1000000, "prometheus.io/scrape": False},
+                "podLabels": {name: True, "app.kubernetes.io/name": name},
+            }
+
+        verbatim = {"affinity": {"nodeAffinity": {}}, "priorityClassName": "high", "initContainers": [{"name": "first"}]}
+        own = verbatim | {
+            "serviceAccount": {"annotations": {"role": "logs"}},
+            "securityContext": {"readOnlyRootFilesystem": False},
+            "podSecurityContext": {"runAsUser": 7},
+            "extraContainers": [{"name": "second"}],
+        }
+        values = additions("all") | {part: additions(part) | own for part in WORKLOADS} | {"kafka": KAFKA, "secret": "keys"}
+        self.assertEqual(self.warnings(**values), [])
+        objects = self.render(**values)
+        self.assertNotIn("PriorityClass/logs-one-agent", objects)
+        for part in WORKLOADS:
+            metadata = pod(objects, part)["metadata"]
+            spec = pod(objects, part)["spec"]
+            container = spec["containers"][0]
+            self.assertEqual(spec, spec | verbatim)
+            self.assertEqual(spec["containers"][1:], [{"name": "second"}])
+            self.assertEqual([one["value"] for one in container["env"][3:]], [part, "1", "1"])
+            self.assertEqual([one["secretRef"]["name"] for one in container["envFrom"]], ["keys", "all", part])
+            for items in (spec["volumes"], container["volumeMounts"]):
+                self.assertEqual([one["name"] for one in items[-2:]], ["all", part])
+            self.assertLess({("all", "true"), (part, "true"), ("app.kubernetes.io/name", "mcpp")}, metadata["labels"].items())
+            self.assertLess({("all", "1000000"), ("prometheus.io/scrape", "false")}, metadata["annotations"].items())
+            self.assertEqual(spec["securityContext"]["runAsUser"], 7)
+            self.assertFalse(container["securityContext"]["readOnlyRootFilesystem"])
+            self.assertEqual(container["securityContext"]["capabilities"], {"drop": ["ALL"]})
+            self.assertEqual(objects[f"ServiceAccount/{spec['serviceAccountName']}"]["metadata"]["annotations"], {"role": "logs"})
+
+    def test_an_existing_account_gets_the_permissions(self) -> None:
+        objects = self.render(agent={"serviceAccount": {"create": False, "name": "mine"}})
+        self.assertEqual([name for name in objects if name.startswith("ServiceAccount")], ["ServiceAccount/one-monitor"])
+        self.assertEqual(pod(objects, "agent")["spec"]["serviceAccountName"], "mine")
+        self.assertEqual(objects["ClusterRoleBinding/logs-one-agent"]["subjects"][0]["name"], "mine")
+
+    def test_without_kafka_agent_and_monitor_each_apply_the_stages_once(self) -> None:
+        objects = self.render(clusterName="east", stages=[{"set": {"message": 'message + " in " + cluster'}}])
+        test = {"name": "once", "input": {"namespace": "prod", "lines": "paid"}, "expect": {"out": ["paid in east"]}}
+        for part in ("agent", "monitor"):
+            pipeline = self.pipeline(objects, part) | {"sinks": {"out": {"console": {"format": "json"}}}, "tests": [test]}
+            self.mcpp("test", self.write(f"{part}.yaml", json.dumps(pipeline)))
+
+    def start_parts(self, name: str, objects: dict[str, Any]) -> str:
+        """Runs a release on six failed calls of the deployment `name`, and returns the address of its tool metrics."""
+        line = json.dumps({"level": "error", "message": "Tool 'search' failed after 9ms: no index", "cluster": "redis"})
+        stamp = datetime.now(UTC).strftime("%FT%T.%fZ")
+        log = self.write(f"pods/prod_{name}_0b1f3c52-7d1e-4a55-9c11-5f0e2a7b9d34/server/0.log", f"{stamp} stderr F {line}\n" * 6)
+        address = f"127.0.0.1:{free_port()}"
+        pipelines = {part: self.pipeline(objects, part) for part in WORKLOADS}
+        pipelines["agent"]["sources"]["pods"] = {"container_files": {"paths": [str(log)]}}
+        pipelines["aggregator"]["sinks"]["scrape"]["prometheus"]["listen"] = address
+        del pipelines["monitor"]["sources"]["pods"]
+        for part, pipeline in pipelines.items():
+            file = self.write(f"{name}/{part}.yaml", json.dumps(pipeline))
+            self.launch(MCPP, "run", file, "--data-dir", self.dir / name / part, "--log=warn", stdout=subprocess.DEVNULL)
+        return address
+
+    def check_cluster(self, name: str, broker: str) -> None:
+        logs = self.enterContext(Sink())
+        pager = self.enterContext(Sink())
+        self.addCleanup(logs.shutdown)
+        self.addCleanup(pager.shutdown)
+        objects = self.render(
+            clusterName=name,
+            kafka={"brokers": [broker]},
+            stages=[{"set": {"passes": "(passes ?? 0) + 1"}}],
+            sinks={"logs": {"http": {"url": logs.url}}},
+            monitor={"alerts": {"evaluation_interval": "1s", "notifications": {"webhook": pager.url, "group_wait": "1s"}}},
+        )
+        deployment = f"shop{name}"
+        address = self.start_parts(deployment, objects)
+        until("the events", lambda: len(logs.events) >= 6)
+        facts = [(one["deployment"], one["cluster"], one["passes"], one.get("mcpp_cluster")) for one in logs.events]
+        self.assertEqual(facts, [(deployment, name or "redis", 1, None)] * 6)
+        until("the calls", lambda: scrape(address, "mcp_tool_calls_total", deployment=deployment) == 6)
+        self.assertEqual(scrape(address, "mcp_tool_calls_total"), 6)
+        series = run("curl", "--silent", f"{address}/metrics", env=self.env)
+        self.assertEqual(set(re.findall(r'deployment="(.*?)"', series)), {deployment}, series)
+        until("the page", lambda: pager.events)
+        self.assertEqual([one["labels"]["deployment"] for one in pager.events[0]["alerts"]], [deployment])
+
+    def test_clusters_on_one_topic_see_only_their_own_events(self) -> None:
+        """The topic has one partition, so each cluster reads past the records of those before it."""
+        broker = self.start_kafka("mcp-logs", 1)
+        for name in ("east2", "", "east", "7"):
+            self.check_cluster(name, broker)
