@@ -14,6 +14,7 @@ pub mod observed;
 pub mod partition;
 mod pattern_cache;
 pub mod pod;
+pub mod pod_calls;
 pub mod prefilter_hits;
 pub mod reducer;
 pub mod schema;

@@ -3,6 +3,7 @@
 //! A full disk or a stalled pipeline does not stop it, because it has to report them.
 
 pub mod command_flags;
+mod forwarders;
 pub mod group_calls;
 mod keeper;
 mod poller;
@@ -15,7 +16,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use futures_util::future::{join, join_all};
+use futures_util::future::{join_all, join3};
 
 use crate::alerts::Transition;
 use crate::alerts::alert::Alert;
@@ -35,6 +36,7 @@ use crate::platform::discovery::EngineChoice;
 use crate::platform::select::ResolvedSelection;
 use crate::telemetry::Progress;
 use command_flags::CommandFlags;
+use forwarders::ForwarderPoller;
 use poller::Poller;
 
 /// How long an evaluation waits for the pipeline's next checkpoint.
@@ -135,6 +137,12 @@ pub fn start(
     if restarts && engines.iter().any(|(engine, _)| engine.is_cluster()) {
         tracing::warn!("`on_failure: restart` does not apply to pods; give them a liveness probe");
     }
+    let cluster = engines.iter().map(|(engine, _)| engine).find(|engine| engine.is_cluster());
+    let forwarders = alerts.config.forwarders.clone().zip(cluster);
+    let forwarders = forwarders.map(|(settings, engine)| ForwarderPoller::new(settings, &engine.cluster));
+    if alerts.config.forwarders.is_some() && forwarders.is_none() {
+        tracing::warn!("`forwarders` are not watched, because no source is of the kind `kubernetes`");
+    }
     let mut evaluation = EvaluationLoop {
         alerts: alerts.clone(),
         evaluator: Evaluator::new(alerts.config.clone(), state, host),
@@ -159,7 +167,10 @@ pub fn start(
         };
         let pollers: Vec<_> = engines.iter().map(start).collect();
         let polls = join_all(pollers.iter().map(|poller| poller.run(report.clone(), is_dry_run)));
-        let Err(_) = AssertUnwindSafe(join(polls, evaluation.run(&pollers))).catch_unwind().await;
+        let checks =
+            join_all(forwarders.iter().map(|poller| poller.run(config.poll_interval.unwrap_or(config.step))));
+        let all = join3(polls, checks, evaluation.run(&pollers, forwarders.as_ref()));
+        let Err(_) = AssertUnwindSafe(all).catch_unwind().await;
         report(MonitorEvent::Panicked);
     };
     Worker::start("monitor", work).map(Some).map_err(MonitorError::Spawn)
@@ -198,11 +209,11 @@ impl Effects {
 }
 
 impl EvaluationLoop {
-    async fn run(&mut self, pollers: &[Poller]) -> Infallible {
+    async fn run(&mut self, pollers: &[Poller], forwarders: Option<&ForwarderPoller>) -> Infallible {
         let step = self.alerts.config.step.as_nanos() as Nanos;
         let mut parcel = None;
         loop {
-            self.evaluate(parcel, pollers);
+            self.evaluate(parcel, pollers, forwarders);
             let until_window_closes = step - (unix_now() - LATENESS).rem_euclid(step);
             tokio::time::sleep(Duration::from_nanos(until_window_closes.unsigned_abs())).await;
             let next = self.alerts.handoff.next(self.evaluator.parcel_id());
@@ -215,7 +226,7 @@ impl EvaluationLoop {
         }
     }
 
-    fn evaluate(&mut self, parcel: Option<Parcel>, pollers: &[Poller]) {
+    fn evaluate(&mut self, parcel: Option<Parcel>, pollers: &[Poller], forwarders: Option<&ForwarderPoller>) {
         let seen = Observations {
             now: unix_now(),
             engines: pollers.iter().map(|poller| poller.latest.borrow().clone()).collect(),
@@ -227,6 +238,7 @@ impl EvaluationLoop {
             derived: self.alerts.handoff.metrics(),
             faults: self.pipeline.progress.to_account().faults,
             gaps: self.pipeline.progress.read.new_gaps(&mut self.gaps),
+            forwarders: forwarders.map(|poller| poller.latest.borrow().clone()).unwrap_or_default(),
         };
         let decisions = self.evaluator.step(&seen, parcel);
         let serving = self.evaluator.serving_containers(&seen);

@@ -38,7 +38,7 @@ mod stream;
 mod viewers;
 
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
@@ -82,7 +82,7 @@ impl WebServer {
     pub(crate) fn start(config: WebConfig, scope: FleetScope, host: PageHost) -> Result<WebServer, WebError> {
         let listen = config.listen;
         let cannot_listen = move |cause| WebError::Listen(listen, cause);
-        let listener = TcpListener::bind(listen).map_err(cannot_listen)?;
+        let listener = crate::net::listen(listen).map_err(cannot_listen)?;
         listener.set_nonblocking(true).map_err(cannot_listen)?;
         let mut link = page_address(&config, listener.local_addr().map_err(cannot_listen)?);
         let token = match &config.token {

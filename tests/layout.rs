@@ -37,8 +37,17 @@ const BESIDE: [(&str, &str); 3] = [("deploy", "trends"), ("health", "alerts"), (
 const RECURSIVE: &str = "stages::parse::formats";
 
 /// These modules are deterministic, so they must not use clocks, files or sockets.
-const PURE: &[&str] =
-    &["stages", "expr", "activity", "health", "coverage", "masking", "event/time_resolution"];
+const PURE: &[&str] = &[
+    "stages",
+    "expr",
+    "activity",
+    "health",
+    "coverage",
+    "masking",
+    "event/time_resolution",
+    "sources/kubernetes/cursor",
+    "sources/kubernetes/run_",
+];
 
 const IMPURE_NAMES: &[&str] = &[
     "tokio",

@@ -15,7 +15,9 @@ use super::notify::{NotifyConfig, NotifySettings};
 use super::promql::Query;
 use super::rule::Rule;
 use super::rule_groups::{items, quote_scalars};
-use super::settings::{Actions, AlertsSettings, DefaultRules, PollInterval, RuleKind, RuleSettings};
+use super::settings::{
+    Actions, AlertsSettings, DefaultRules, ForwarderSettings, PollInterval, RuleKind, RuleSettings,
+};
 use crate::config::document::{self, Node, NodeValue};
 use crate::config::expand::{Secrets, VariableLookup, expand};
 use crate::config::source_files::SourceFiles;
@@ -51,8 +53,12 @@ pub struct AlertsConfig {
     pub(crate) actions: Option<Actions>,
     /// The container label that names a deployment's team.
     pub team_label: String,
+    /// The label `host`, instead of the machine's name.
+    pub host: Option<String>,
     /// The dashboard in the browser, to which notifications link.
     pub web: Option<WebConfig>,
+    /// The agents and aggregators to watch.
+    pub forwarders: Option<ForwarderSettings>,
 }
 
 impl Default for AlertsConfig {
@@ -68,6 +74,8 @@ impl Default for AlertsConfig {
             actions: None,
             team_label: "team".to_owned(),
             web: None,
+            host: None,
+            forwarders: None,
         }
     }
 }
@@ -377,6 +385,19 @@ impl AlertsReader<'_> {
             None => config.poll_interval,
         };
         config.defaults = given.defaults.unwrap_or(config.defaults);
+        if let Some((node, named)) = root.get("forwarders").zip(given.forwarders.take()) {
+            if named.agents.is_none() && named.aggregators.is_none() {
+                let help = Some("add `agents` or `aggregators`".into());
+                self.diags.error(
+                    node.range.clone(),
+                    "no forwarder is watched",
+                    "this names no workload",
+                    help,
+                );
+            }
+            config.forwarders = Some(named);
+        }
+        config.host = given.host.take().or(config.host.take());
         config.actions = given.actions.or(config.actions);
         if let Some(deployments) = given.deployments.take() {
             config.deployments = deployments;

@@ -12,6 +12,7 @@ use super::settings::{Actions, DefaultRules, FailureAction, WarningAction};
 use crate::activity::counts::Service;
 use crate::event::{DAY, Nanos, nanos};
 use crate::health::containers::Container;
+use crate::health::forwarders::{ForwarderLosses, ForwarderPoll};
 use crate::health::phrases::{argument, logs_command, time_of_day};
 use crate::health::thresholds::{
     Blind, CoverageLost, CrashLoop, Down, NotAnswering, Silent, Slower, ToolFailing,
@@ -25,6 +26,8 @@ use crate::telemetry::read_counters::GapCause;
 mod blind;
 mod deployments;
 mod tools;
+
+pub(super) use blind::GAP_DURATION;
 
 /// A built-in rule with its thresholds.
 #[derive(Clone, Copy, Debug)]
@@ -65,6 +68,8 @@ pub(super) struct RuleFacts<'a> {
     pub faults: &'a [Fault],
     pub receivers: &'a [ReceiverFailure],
     pub gaps: &'a BTreeMap<GapCause, (Nanos, String)>,
+    pub forwarders: &'a ForwarderPoll,
+    pub forwarder_losses: &'a ForwarderLosses,
     /// Whether reading the logs lags.
     pub is_lagging: bool,
 }

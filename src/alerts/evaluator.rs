@@ -17,7 +17,7 @@ use serde_json::value::RawValue;
 
 use super::alert::{Alert, Labels};
 use super::config::AlertsConfig;
-use super::defaults::{DefaultRule, RuleFacts};
+use super::defaults::{DefaultRule, GAP_DURATION, RuleFacts};
 use super::event_groups::EventGroups;
 use super::handoff::Parcel;
 use super::instances::{Instance, Instances, Round, Transition};
@@ -34,6 +34,7 @@ use crate::activity::counter::MAX_LIVE_ENTRIES;
 use crate::activity::counts::{Pairs, labelled_server};
 use crate::activity::log_counts::LogCounts;
 use crate::event::{MINUTE, Nanos, SECOND, ServerId, is_container_id, nanos};
+use crate::health::forwarders::{ForwarderLosses, ForwarderPoll};
 use crate::health::{EnginePoll, Facts, HealthSettings, HealthState, container_metrics};
 use crate::metrics::catalog::lookup;
 use crate::metrics::{MetricValue, MetricsSnapshot, Series};
@@ -84,6 +85,8 @@ pub struct Observations {
     pub faults: Vec<Fault>,
     /// Logs in which a gap was found since the last evaluation.
     pub gaps: Vec<(GapCause, String)>,
+    /// The latest poll of the cluster's agents and aggregators.
+    pub forwarders: ForwarderPoll,
 }
 
 /// A container to restart.
@@ -119,6 +122,7 @@ pub struct EvaluatorState {
     counted_since: Nanos,
     /// The time and the log of the latest gap of each cause.
     gaps: BTreeMap<GapCause, (Nanos, String)>,
+    forwarder_losses: ForwarderLosses,
     parcel_id: i64,
     /// Windows that the log clock has not reached.
     upcoming: LogCounts,
@@ -248,8 +252,8 @@ impl Evaluator {
         Evaluator {
             defaults,
             settings,
+            host: config.host.clone().or(host),
             config,
-            host,
             state,
             started: None,
             read_until: None,
@@ -308,6 +312,7 @@ impl Evaluator {
             self.accept(parcel, seen.now);
         }
         self.state.gaps.extend(seen.gaps.iter().map(|(cause, log)| (*cause, (seen.now, log.clone()))));
+        self.state.forwarder_losses.observe(&seen.forwarders, seen.now, GAP_DURATION);
         self.observe_containers(seen);
         let mut decisions = Decisions { restarts: self.decide_restarts(seen), ..Decisions::default() };
         self.load_scale_queries(seen);
@@ -607,6 +612,8 @@ impl Evaluator {
             faults: &seen.faults,
             receivers: &seen.receivers,
             gaps: &self.state.gaps,
+            forwarders: &seen.forwarders,
+            forwarder_losses: &self.state.forwarder_losses,
             is_lagging: self.lagging_since.is_some(),
         };
         let is_warming_up = self.started.is_some_and(|started| time - started < SINK_WARM_UP);
@@ -618,6 +625,10 @@ impl Evaluator {
                 may_fire: pass != Pass::Replay,
                 may_resolve: self.is_window_full(pass, time, rule.window()),
                 is_unknown: &|labels| match rule {
+                    DefaultRule::Blind(_) if labels.contains_key("node") || labels.contains_key("pod") => {
+                        self.unobserved.engines > 0
+                            || matches!(seen.forwarders, ForwarderPoll::Pending | ForwarderPoll::Failed(_))
+                    }
                     DefaultRule::Blind(_) => {
                         is_warming_up && (labels.contains_key("sink") || labels.contains_key("source"))
                     }

@@ -26,6 +26,8 @@ pub struct AlertsSettings {
     pub defaults: Option<Toggle<DefaultRules>>,
     /// The container label that names a deployment's team.
     pub team_label: Option<String>,
+    /// The label `host` of every alert. Defaults to the machine's name.
+    pub host: Option<String>,
     /// Time between evaluations, and the length of the windows in which events are counted.
     pub evaluation_interval: Option<Interval>,
     /// Time between container polls.
@@ -38,6 +40,27 @@ pub struct AlertsSettings {
     pub notifications: Option<NotifySettings>,
     /// The dashboard in the browser.
     pub web: Option<WebSettings>,
+    /// The agents and aggregators that carry a cluster's logs.
+    pub forwarders: Option<ForwarderSettings>,
+}
+
+/// The workloads that run mcpp in the monitored cluster.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ForwarderSettings {
+    /// Their namespace.
+    pub namespace: String,
+    /// The name of the agents' DaemonSet.
+    pub agents: Option<String>,
+    /// The name of the aggregators' workload.
+    pub aggregators: Option<String>,
+    /// The port of their API.
+    #[serde(default = "api_port")]
+    pub port: u16,
+}
+
+fn api_port() -> u16 {
+    9600
 }
 
 /// A number of seconds, or a duration with a unit.

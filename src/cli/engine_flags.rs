@@ -129,6 +129,7 @@ impl BackendKindFlags {
             namespaces: self.namespace.clone(),
             container: self.container.clone(),
             node: None,
+            only_pods: false,
             max_streams: self.max_streams,
         }
     }

@@ -23,7 +23,7 @@ pub struct HealthcheckArgs {
     /// Address of the API: `api: listen:` in the pipeline file.
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:9600")]
     pub api: String,
-    /// Also fail if a sink has been failing for 30 s.
+    /// Also fail if a source cannot read, or a sink has been failing for 30 s.
     #[arg(long)]
     pub ready: bool,
 }
@@ -31,13 +31,11 @@ pub struct HealthcheckArgs {
 /// Returns 0 if mcpp is healthy; otherwise prints the reason and returns 1.
 pub fn run(args: &HealthcheckArgs) -> CommandResult {
     let path = if args.ready { "readyz" } else { "healthz" };
-    let url = format!("http://{}/{path}", args.api);
+    // A listener on all addresses may have only IPv4.
+    let url = format!("http://{}/{path}", args.api.replace("[::]", "127.0.0.1"));
     let runtime = engine_flags::runtime()?;
     let result = runtime.block_on(async {
-        // The client requires a TLS provider even for plain HTTP.
-        let _ = crate::config::http_defaults::crypto_provider().install_default();
-        // The target is a local process, so ignore proxy variables.
-        let client = reqwest::Client::builder().no_proxy().timeout(TIMEOUT).build()?;
+        let client = crate::config::http_defaults::plain_client(TIMEOUT)?;
         let response = client.get(&url).send().await?;
         let status = response.status();
         Ok::<_, reqwest::Error>((status, response.text().await?))

@@ -4,6 +4,7 @@
 //! * Credentials and query strings are never shown.
 
 use std::error::Error;
+use std::time::Duration;
 
 use reqwest::{ClientBuilder, Url};
 
@@ -18,6 +19,13 @@ pub fn client() -> ClientBuilder {
         .user_agent(concat!("mcpp/", env!("CARGO_PKG_VERSION")))
         .redirect(reqwest::redirect::Policy::none())
         .retry(reqwest::retry::never())
+}
+
+/// A client for the API of another mcpp nearby: without TLS, proxies or idle connections.
+pub fn plain_client(timeout: Duration) -> reqwest::Result<reqwest::Client> {
+    // The client requires a TLS provider even for plain HTTP.
+    let _ = crypto_provider().install_default();
+    client().tls_certs_only([]).no_proxy().pool_max_idle_per_host(0).timeout(timeout).build()
 }
 
 /// The URL without credentials and without its query, which may contain some.

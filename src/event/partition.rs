@@ -6,6 +6,7 @@ use std::sync::{Arc, LazyLock};
 
 use super::escape::escape_into;
 use super::observed::ObservedElsewhere;
+use super::pod_calls::PodMember;
 
 /// Extracts the template from a container name of the form `mcp-TEMPLATE-MMDD-HHMMSS-HASH`.
 pub fn template_of(name: &str) -> Option<&str> {
@@ -84,6 +85,8 @@ pub struct SharedOrigin {
     /// When the log must not count tool calls. Set only on [`PartitionId::origin`] and for received spans, and never
     /// saved.
     pub observed: ObservedElsewhere,
+    /// Set if other containers of its pod may log the same calls. Likewise never saved.
+    pub pod_member: Option<PodMember>,
     /// For a balancer's log: the existing replicas that its call lines may name. Likewise never saved.
     pub replicas: Vec<Origin>,
     /// Whether `extract` has found a relay's lines in the log. The container's spans then count nothing, because they

@@ -184,11 +184,11 @@ thresholds! {
     }
     /// mcpp cannot observe or deliver.
     Blind {
-        /// How long a container engine may be unreachable, or a source may fail.
+        /// How long a container engine may be unreachable, or a source or forwarder may fail.
         engine_for: Interval = minutes(2),
         /// How long a sink may fail, or reading may lag.
         sink_for: Interval = minutes(15),
-        /// Whether a gap in a log fires.
+        /// Whether a gap in a log fires, or a forwarder's loss.
         gaps: bool = true,
     }
 }

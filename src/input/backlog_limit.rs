@@ -6,7 +6,7 @@
 //! Records cannot be parsed backwards. A source finds its start with *trials*: runs of the stages over a part of a log.
 //!
 //! `reading/` sets the limit. `input/file_reader/tail/skip_backlog.rs` applies it to files, and
-//! `sources/docker/tail_search.rs` to the API.
+//! the `tail_search.rs` of `sources/docker/` and `sources/kubernetes/` to their APIs.
 
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -25,6 +25,9 @@ pub const FIRST_WINDOW: u64 = 1 << 20;
 
 /// Factor by which each trial reaches further back than the previous one.
 pub const WINDOW_GROWTH: u64 = 4;
+
+/// Maximum number of trials through an API. The log's size is unknown, so this bounds the cost of a filter that rarely matches.
+const MAX_API_TRIALS: usize = 4;
 
 /// Nominal number of records before a start inside a log. It keeps decoders from treating the next lines as the first.
 pub const SKIPPED_RECORDS: u64 = 1 << 20;
@@ -130,7 +133,41 @@ pub struct TailLimit {
     pub stages: Box<dyn TrialStages>,
 }
 
+/// The result of a trial on the last lines of a log.
+pub struct TailTrial {
+    /// The last events.
+    pub events: Vec<TrialEvent>,
+    /// The number of lines that it got.
+    pub lines: u64,
+    /// The time of the first of them.
+    pub first: Nanos,
+}
+
 impl TailLimit {
+    /// Tries ever more of a log's last lines, until two trials agree. Returns the number of lines to request, and the time
+    /// of the first record that they must include; `None` if the whole log is needed.
+    pub async fn find_lines<F>(&self, min_lines: u64, run_trial: impl Fn(u64) -> F) -> Option<(u64, Nanos)>
+    where
+        F: Future<Output = Option<TailTrial>>,
+    {
+        let mut lines = (self.events as u64).checked_mul(2)?.max(min_lines);
+        let mut previous: Option<TailTrial> = None;
+        for _ in 0..MAX_API_TRIALS {
+            let trial = run_trial(lines).await?;
+            if let Some(smaller) = previous.filter(|one| self.is_confirmed(Some(&one.events), &trial.events))
+            {
+                return Some((lines, smaller.first));
+            }
+            if trial.lines < lines {
+                return None;
+            }
+
+            previous = Some(trial);
+            lines *= WINDOW_GROWTH;
+        }
+        None
+    }
+
     /// Whether two trials with different starts found the same last events, and enough of them.
     pub fn is_confirmed(&self, previous: Option<&[TrialEvent]>, found: &[TrialEvent]) -> bool {
         found.len() == self.events && previous == Some(found)

@@ -28,7 +28,7 @@ mod known_paths;
 mod open_file;
 mod read_plan;
 mod resume;
-mod rotated_files;
+pub(crate) mod rotated_files;
 mod rotation;
 mod run_boundaries;
 mod seek_record;

@@ -29,6 +29,8 @@ pub struct ClusterChoice {
     pub container: Option<String>,
     /// Watch only the pods on this node.
     pub node: Option<String>,
+    /// Do not watch the workloads of the pods.
+    pub only_pods: bool,
     /// The limit of followed logs, instead of the source's default.
     pub max_streams: Option<u32>,
 }

@@ -77,8 +77,8 @@ pub struct LogQuery {
     pub follows: bool,
     /// Omit the lines before this time, which the API cuts to seconds.
     pub since: Option<Nanos>,
-    /// Return only the last line.
-    pub only_last: bool,
+    /// Return only this many last lines.
+    pub tail: Option<u64>,
 }
 
 /// The runtime of all clusters.
@@ -133,9 +133,8 @@ impl Cluster {
             denied: Vec::new(),
         };
         cluster.watch_pods().await?;
-        // An agent needs no more than the pods of its node.
         let kinds = state::CONTROLLERS.map(Resource::Controllers);
-        for resource in kinds.into_iter().filter(|_| cluster.choice.node.is_none()) {
+        for resource in kinds.into_iter().filter(|_| !cluster.choice.only_pods) {
             for started in join_all(cluster.scopes.iter().map(|scope| cluster.list(resource, scope))).await {
                 match started {
                     Ok(watcher) => drop(cluster.watchers.spawn(watcher.run())),
@@ -222,6 +221,11 @@ impl Cluster {
         self.warning_watchers.get_or_init(start).await;
     }
 
+    /// The missing permissions for workloads, without which their labels select nothing.
+    pub fn denied(&self) -> &[ClusterError] {
+        &self.denied
+    }
+
     /// The name of its context, or its address.
     pub fn name(&self) -> &str {
         self.api.name()
@@ -244,7 +248,7 @@ impl Cluster {
     }
 
     /// A listed pod with its current status and its details; `None` once it is deleted.
-    pub(super) fn inspect_pod(&self, listed: &Deployment) -> Option<Deployment> {
+    pub fn inspect_pod(&self, listed: &Deployment) -> Option<Deployment> {
         replicas::inspect(&self.state.borrow(), listed, unix_now())
     }
 
@@ -316,17 +320,16 @@ impl Cluster {
         let [namespace, pod, container] = [namespace, pod, container].map(percent_encode);
         let mut path =
             format!("/api/v1/namespaces/{namespace}/pods/{pod}/log?container={container}&timestamps=true");
-        for (is_set, parameter) in [
-            (query.is_previous, "&previous=true"),
-            (query.follows, "&follow=true"),
-            (query.only_last, "&tailLines=1"),
-        ] {
+        for (is_set, parameter) in [(query.is_previous, "&previous=true"), (query.follows, "&follow=true")] {
             path += if is_set { parameter } else { "" };
+        }
+        if let Some(lines) = query.tail {
+            path += &format!("&tailLines={lines}");
         }
         if let Some(since) = query.since {
             path += &format!("&sinceTime={}", percent_encode(&time::to_rfc3339(since.max(0))));
         }
         let api = self.api.clone();
-        detached(async move { api.get(&path).await }).await
+        detached(async move { api.get(&path, None).await }).await
     }
 }

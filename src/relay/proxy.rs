@@ -310,7 +310,7 @@ async fn tunnel(client: OnUpgrade, server: OnUpgrade) {
 }
 
 fn listen(address: SocketAddr) -> std::io::Result<std::net::TcpListener> {
-    let listener = std::net::TcpListener::bind(address)?;
+    let listener = crate::net::listen(address)?;
     // The default backlog of 128 would drop connections in a burst. The system caps this one.
     rustix::net::listen(&listener, i32::MAX)?;
     listener.set_nonblocking(true)?;

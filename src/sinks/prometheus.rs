@@ -88,7 +88,7 @@ impl MetricSink for Prometheus {
 
     fn open(&self) -> Result<(), SendError> {
         let failed = |cause| SendError::Listen { address: self.listen, cause };
-        let listener = std::net::TcpListener::bind(self.listen).map_err(failed)?;
+        let listener = crate::net::listen(self.listen).map_err(failed)?;
         listener.set_nonblocking(true).map_err(failed)?;
         let listener = TcpListener::from_std(listener).map_err(failed)?;
         let (stop, stopped) = watch::channel(false);

@@ -70,14 +70,14 @@ pub struct ContainerFilesSettings {
     #[serde(default)]
     pub names: Vec<String>,
     /// Read only containers with all of these labels, such as `managed-by: mcp-template`. An empty value matches any
-    /// value. The labels of a pod are known only with `kubernetes`.
+    /// value. The labels of a pod and its workload are known only with `kubernetes`.
     #[serde(default)]
     pub labels: BTreeMap<String, String>,
     /// Read only the pods in these Kubernetes namespaces. Accepts globs such as `team-*`.
     #[serde(default)]
     pub namespaces: Vec<String>,
     /// Ask the API server for each pod's labels, owner, image and node: `kubernetes: {}`. It needs the permission to list
-    /// and watch pods.
+    /// and watch pods, and for `labels` and `servers_only` their workloads.
     pub kubernetes: Option<PodMetadataSettings>,
     /// Keep each line as it is, including a container engine's framing or a tool's prefix.
     #[serde(default)]
@@ -165,6 +165,14 @@ impl ContainerFiles {
                 .all(|(key, value)| origin.label(key).is_some_and(|own| value.is_empty() || own == value))
     }
 
+    fn selects_pod(&self, origin: &Origin, is_server: bool) -> bool {
+        self.selects(origin) && (is_server || !self.wants_only_servers())
+    }
+
+    fn selects_by_labels(&self) -> bool {
+        !self.labels.is_empty() || self.wants_only_servers()
+    }
+
     fn selects_namespace(&self, origin: &Origin) -> bool {
         let matches = |namespace| self.namespaces.iter().any(|pattern| pattern.matches(namespace));
         self.namespaces.is_empty() || origin.label(NAMESPACE_LABEL).is_some_and(matches)
@@ -239,9 +247,15 @@ impl Source for ContainerFiles {
         Box::pin(async move {
             let (handle, sender) = (Handle::current(), Arc::new(sender));
             let pods = match &self.kubernetes {
-                Some(settings) => {
-                    Some(PodMetadata::start(settings, sender.health().clone(), mode.once).await)
-                }
+                Some(settings) => Some(
+                    PodMetadata::start(
+                        settings,
+                        self.selects_by_labels(),
+                        sender.health().clone(),
+                        mode.once,
+                    )
+                    .await,
+                ),
                 None => None,
             };
             let task = move || {
@@ -320,15 +334,20 @@ impl ContainerLogs {
         match pods.look_up(path, &origin) {
             PodLookup::Found(found, is_server) => {
                 self.undecided.remove(path);
-                (source.selects(&found.origin) && (is_server || !source.wants_only_servers()))
-                    .then_some(found)
+                if source.selects_pod(&found.origin, is_server) {
+                    return Some(pods.open(path, key, origin, Some(found)));
+                }
+                // If the pod is selected later, this run is no loss.
+                let (container, number, _) = metadata::pod_run(path)?;
+                self.runs.add(&container, number);
+                None
             }
             PodLookup::Waiting if !is_saved => None,
             _ if is_saved || !is_required && source.selects(&origin) && !source.wants_only_servers() => {
-                Some(pods.read_without_pod(path, &key, origin))
+                Some(pods.open(path, key, origin, None))
             }
             _ => {
-                let needs_pod = is_required || !source.labels.is_empty() || source.wants_only_servers();
+                let needs_pod = is_required || source.selects_by_labels();
                 if needs_pod && self.undecided.insert(path.to_owned()) {
                     tracing::warn!(path = %path.display(), "a log is not read until the API server shows its pod");
                 }
@@ -359,8 +378,11 @@ impl PathsProvider for ContainerLogs {
     fn paths(&mut self) -> Vec<PathBuf> {
         let paths = self.source.paths.list();
         self.runs.is_continuous |= self.sender.is_ready();
-        self.pods.iter_mut().for_each(|pods| pods.update(&paths, &self.sender));
         let removed = Vec::from_iter(self.undecided.extract_if(|path| paths.binary_search(path).is_err()));
+        if let Some(pods) = &mut self.pods {
+            pods.update(&paths, &self.sender, |origin, is_server| self.source.selects_pod(origin, is_server));
+            self.sender.progress().follow.set_pods(pods.health.name(), pods.selected_pods());
+        }
         if let Some(pods) = &self.pods {
             // With a current cache, such a log is a leftover of a deleted pod.
             let failure = pods.failure();
@@ -381,7 +403,11 @@ impl PathsProvider for ContainerLogs {
     }
 
     fn is_unchanged(&self) -> bool {
-        self.source.paths.is_unchanged() && self.pods.as_ref().is_none_or(|pods| !pods.is_waiting())
+        self.source.paths.is_unchanged() && self.pods.as_ref().is_none_or(|pods| !pods.has_changed())
+    }
+
+    fn is_deselected(&self, path: &Path) -> bool {
+        self.pods.as_ref().is_some_and(|pods| pods.is_deselected(path))
     }
 
     fn failure(&self) -> Option<&str> {

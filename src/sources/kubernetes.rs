@@ -4,11 +4,15 @@
 //! * The API serves only the current file of a container's last two runs. What it has lost is reported as a gap.
 //! * The API merges stdout and stderr, so events have no stream, and other ids than those of `container_files`.
 //!
-//! [`cursor`] decides which lines of a response are new.
+//! Those two only wait and send. [`run_plan`], [`run_log`] and [`cursor`] decide.
 
 mod cursor;
 mod reader;
+mod reader_context;
+mod run_log;
+mod run_plan;
 mod supervisor;
+mod tail_search;
 
 use std::path::PathBuf;
 

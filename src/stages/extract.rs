@@ -23,6 +23,7 @@ pub mod otel;
 mod outcome_words;
 mod own_export;
 pub mod phrases;
+mod pod_repeats;
 pub mod prefilter;
 pub mod program_catalog;
 mod program_parsers;
@@ -306,6 +307,9 @@ impl Extract {
             mark_failure(&mut batch.rows[at], seen);
             let counts = outcome.counts();
             if !used {
+                if let Some(pod) = &batch.partition.origin.pod_member {
+                    outcome = pod_repeats::unrepeated(outcome, &record, pod, &state.names);
+                }
                 walk.writer.write(batch, at, &outcome, &state.names);
             } else if counts {
                 let origin = state.containers[container].origin.clone();
@@ -701,6 +705,7 @@ impl Extract {
         }
         state.exported_calls.report(batch);
         leave_coverage_to_observer(batch);
+        pod_repeats::reconcile(batch, &mut walk.synthetic, &state.names);
         synthetic_events::insert(batch, walk.synthetic, &mut walk.writer, &state.names);
     }
 }
@@ -788,6 +793,7 @@ impl Scan for Extract {
         }
         leave_coverage_to_observer(batch);
         synthetic.sort_by_key(|made| made.record.key);
+        pod_repeats::reconcile(batch, &mut synthetic, &state.names);
         synthetic_events::insert(batch, synthetic, &mut OutcomeWriter::default(), &state.names);
     }
 

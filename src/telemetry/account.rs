@@ -12,6 +12,9 @@ use super::Progress;
 pub use super::health::{Component, Impact};
 use super::health::{Failing, SinkHealth, SourceHealth, UNREADY_AFTER};
 
+/// The text of [`LossCause::SuspectedGaps`], by which a monitor recognises it in the account of an agent of any release.
+pub const SUSPECTED_GAPS: &str = "gaps in which records may be missing";
+
 /// A reason why data does not flow at present.
 #[derive(Clone, Debug)]
 pub struct Fault {
@@ -73,7 +76,7 @@ impl fmt::Display for Loss {
         let count = self.count;
         match &self.cause {
             LossCause::Gaps => write!(f, "gaps with records that were deleted unread: {count}"),
-            LossCause::SuspectedGaps => write!(f, "gaps in which records may be missing: {count}"),
+            LossCause::SuspectedGaps => write!(f, "{SUSPECTED_GAPS}: {count}"),
             LossCause::UnreadableLogs => write!(f, "logs that could not be read completely: {count}"),
             LossCause::DeadLetters(sink) => write!(f, "dead letters of sink {sink}: {count}"),
             LossCause::CorruptSpool(sink) => {

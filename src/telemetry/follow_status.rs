@@ -3,7 +3,7 @@
 //! * Sources update it per batch or per change, never per line.
 //! * The notice queue is bounded and drops the oldest entries.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 use std::sync::{Mutex, MutexGuard};
 use std::time::Instant;
@@ -18,6 +18,8 @@ const MAX_NOTICES: usize = 256;
 pub enum FollowNotice {
     /// mcpp started following a deployment.
     Joined(String),
+    /// The labels of a pod have stopped matching the selection.
+    Left(String),
     /// A deployment exited, with its exit code if known.
     Exited(String, Option<i64>),
     /// A stopped deployment restarted.
@@ -38,6 +40,7 @@ impl fmt::Display for FollowNotice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             FollowNotice::Joined(name) => write!(f, "{name} joined"),
+            FollowNotice::Left(name) => write!(f, "{name} left the selection"),
             FollowNotice::Exited(name, None) => write!(f, "{name} exited"),
             FollowNotice::Exited(name, Some(code)) => write!(f, "{name} exited with code {code}"),
             FollowNotice::StartedAgain(name) => write!(f, "{name} started again"),
@@ -66,6 +69,8 @@ pub struct FollowStatus {
 struct FollowState {
     notices: VecDeque<FollowNotice>,
     last: Option<(String, Instant)>,
+    /// By the name of the source.
+    pods: BTreeMap<String, BTreeSet<String>>,
 }
 
 /// The state of the terminal. Writers must hold its lock.
@@ -109,6 +114,16 @@ pub fn clear_status_line() -> MutexGuard<'static, Terminal> {
 impl FollowStatus {
     fn lock(&self) -> MutexGuard<'_, FollowState> {
         self.state.lock().unwrap_or_else(|e| e.into_inner())
+    }
+
+    /// Records the uids of the pods whose files a source reads.
+    pub fn set_pods(&self, source: &str, uids: BTreeSet<String>) {
+        self.lock().pods.insert(source.to_owned(), uids);
+    }
+
+    /// The latest uids of each source that calls [`FollowStatus::set_pods`].
+    pub fn pods(&self) -> Vec<BTreeSet<String>> {
+        self.lock().pods.values().cloned().collect()
     }
 
     /// Queues a notice.

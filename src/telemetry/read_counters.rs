@@ -15,7 +15,7 @@ pub enum GapCause {
     Rotation,
     /// A container was removed, possibly with unread output.
     Removal,
-    /// A log was emptied or starts late, so lines may have been rotated away unread.
+    /// A log was emptied, was rotated or starts late, so lines may have been rotated away unread.
     SuspectedRotation,
     /// A broker deleted unread records.
     Retention,

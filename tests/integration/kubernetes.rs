@@ -802,3 +802,194 @@ fn a_running_init_container_is_named() {
     let found = health(&cluster, "--namespace more");
     assert_eq!(found["files"], "critical: is starting: waits for its init container migrate");
 }
+
+/// A labelled pod in which all containers run.
+fn pod_with_sidecars(cluster: &MockCluster, containers: &[&str]) -> Value {
+    let mut pod = pod(cluster, "files", json!({ "mcpp.collect": "true" }), containers);
+    let to_status = |name: &&str| {
+        let mut status = pod["status"]["containerStatuses"][0].clone();
+        status["name"] = json!(name);
+        status["containerID"] = json!(format!("containerd://{name}"));
+        status
+    };
+    let statuses = containers.iter().map(to_status).collect();
+    pod["status"]["containerStatuses"] = statuses;
+    pod
+}
+
+#[test]
+fn calls_count_once_from_whichever_containers_log_them() {
+    const OTHER: &str = "INFO Tool 'pay' completed in 5ms";
+    let cluster = MockCluster::start();
+    let files = pod_with_sidecars(&cluster, &["front", "back"]);
+    cluster.objects().put(files);
+
+    for (front, back, calls) in [
+        (&["INFO ready"][..], &[CALL, FAILURE][..], 2),
+        (&[CALL, FAILURE], &[CALL, FAILURE], 2),
+        (&[FAILURE], &[CALL, CALL, FAILURE], 3),
+        (&[OTHER], &[CALL, FAILURE], 3),
+    ] {
+        cluster
+            .objects()
+            .logs
+            .extend([("files/front".into(), log(10, front)), ("files/back".into(), log(11, back))]);
+        let metrics = cluster
+            .mcpp("metrics --all --namespace more --format json")
+            .output()
+            .assert_code(0)
+            .json_document();
+        let row = &metrics["deployments"][0];
+        assert_eq!([&row["tool_calls"], &row["tool_errors"]], [calls, 1], "{front:?} {back:?}");
+    }
+}
+
+#[test]
+fn tail_requests_only_the_end_of_a_log() {
+    let cluster = MockCluster::start();
+    let mut lines = vec!["INFO early"];
+    lines.extend(["INFO routine"; 5000]);
+    lines.extend(["ERROR late", "  at frame"]);
+    cluster.objects().logs.insert(format!("{PROD}/server"), log(1, &lines));
+    let read = |flags: &str| {
+        let words = format!("logs pod:{PROD} --namespace prod --format raw --tail {flags}");
+        cluster.mcpp(&words).output().assert_code(0).text().to_owned()
+    };
+
+    assert_eq!(read("2"), "INFO routine\nERROR late\n  at frame\n");
+    let requests = cluster.server.requests();
+    assert!(requests.iter().all(|one| one.path.contains("/log") == one.path.contains("tailLines")));
+    assert_eq!(read("1 --filter early"), "INFO early\n");
+}
+
+#[test]
+fn a_list_whose_next_page_has_expired_starts_again() {
+    let cluster = MockCluster::start();
+    let deleted = pod(&cluster, "deleted", json!({ "template": "a" }), &["server"]);
+    let page = json!({ "metadata": { "resourceVersion": "0", "continue": "more" }, "items": [deleted] });
+    cluster.objects().faults =
+        vec![("/pods", HttpReply::json(200, &page)), ("/pods", HttpReply::status(410))];
+
+    let listed = cluster.mcpp("list --backend kubernetes").output().assert_code(0);
+    assert!(listed.text().contains("github") && !listed.text().contains("deleted"), "{}", listed.text());
+}
+
+#[test]
+fn a_follower_pauses_while_a_label_is_missing() {
+    let cluster = MockCluster::start();
+    let label = |value: &str| {
+        let files = pod(&cluster, "files", json!({ "mcpp.collect": value }), &["server"]);
+        cluster.objects().announce(files);
+    };
+    let write =
+        |name: &str, lines: &[&str]| cluster.objects().logs.insert(format!("{name}/server"), log(9, lines));
+    label("true");
+    write("files", &["one"]);
+    let clock = pod(&cluster, "clock", json!({ "mcpp.collect": "true" }), &["server"]);
+    cluster.objects().put(clock);
+    let follower = cluster.mcpp("logs --all --namespace more --follow --format raw").start();
+    await_line(&follower, "one");
+
+    label("false");
+    wait_until("the notice", || follower.stderr_so_far().contains("more/files left the selection"));
+    write("files", &["one", "two"]);
+    for lines in [&["tick"][..], &["tick", "tock"]] {
+        write("clock", lines);
+        await_line(&follower, lines[lines.len() - 1]);
+    }
+
+    label("true");
+    await_line(&follower, "two");
+    assert_eq!(follower.stop().text(), "one\ntick\ntock\ntwo\n");
+}
+
+#[test]
+fn an_agent_selects_by_the_labels_of_a_deployment() {
+    let cluster = MockCluster::start();
+    let mut deployment = cluster.objects().find("Deployment", "fast");
+    deployment["metadata"] =
+        json!({ "name": "files", "namespace": "more", "uid": "files", "labels": { "mcpp.collect": "true" } });
+    let files = pod(&cluster, "files-5d-a", json!({ "pod-template-hash": "5d" }), &["server"]);
+    write_node_log(&cluster, &files, 0, "line");
+    cluster.objects().put(deployment);
+    cluster.objects().put(owned_by(files, "ReplicaSet", "files-5d"));
+    assert_eq!(read_node(&cluster, "kubernetes: { servers_only: true }", "").0.len(), 1);
+
+    cluster.objects().refusals = vec![("/apis/apps", 403)];
+    let (_, warnings) = read_node(&cluster, "kubernetes: { servers_only: true }", "");
+    assert!(warnings.contains("the labels of workloads do not select their pods"), "{warnings}");
+}
+
+#[test]
+fn an_agent_follows_labels_and_its_monitor_notices_its_end() {
+    let cluster = MockCluster::start();
+    cluster.objects().answers_all_watches = true;
+    let label = |collect: &str, team: &str| {
+        let files = pod(&cluster, "files", json!({ "mcpp.collect": collect, "team": team }), &["server"]);
+        cluster.objects().announce(files.clone());
+        files
+    };
+    let file = write_node_log(&cluster, &label("false", "red"), 3, "one");
+    let port = scrape::port();
+    let start = |name: &str, pipeline: Value| {
+        write_file(cluster.dir.path(), name, pipeline.to_string());
+        cluster.mcpp(&format!("run {name} --data-dir {name}.data")).env("NODE_NAME", "node-1").start()
+    };
+    let agent = start(
+        "agent.yaml",
+        json!({
+            "api": { "listen": format!("[::]:{port}") },
+            "sources": { "pods": { "container_files": { "paths": ["pods/*/*/*.log"], "kubernetes": { "servers_only": true } } } },
+            "stages": [{ "enrich": { "labels": true } }],
+            "sinks": { "out": { "console": { "format": "json" } } },
+        }),
+    );
+    let await_pods = |list: &str| {
+        wait_until(list, || {
+            scrape::get(port, "/readyz").unwrap_or_default().contains(&format!(r#""pods":{list}"#))
+        });
+    };
+    await_pods("[]");
+
+    label("true", "red");
+    await_line(&agent, r#""one""#);
+    label("false", "blue");
+    await_pods("[]");
+    label("true", "green");
+    await_pods(r#"["uid-files"]"#);
+    let line = std::fs::read_to_string(&file).unwrap().replace("one", "two");
+    crate::harness::append(&file, line);
+    await_line(&agent, r#""two""#);
+
+    let mut own = owned_by(pod(&cluster, "agent-a", json!({}), &["mcpp"]), "DaemonSet", "agent");
+    own["status"]["podIP"] = json!("127.0.0.1");
+    own["status"]["conditions"] = json!([]);
+    let unread = pod(&cluster, "unread", json!({ "mcpp.collect": "true" }), &["server"]);
+    cluster.objects().put(own);
+    cluster.objects().put(unread);
+    let _monitor = start(
+        "monitor.yaml",
+        json!({
+            "sources": { "pods": { "kubernetes": { "namespaces": ["more"], "logs": false } } },
+            "alerts": {
+                "evaluation_interval": "1s",
+                "defaults": { "mcpp_blind": { "engine_for": "1s" } },
+                "forwarders": { "namespace": "more", "agents": "agent", "port": port },
+            },
+        }),
+    );
+    let await_alert = |text: &str| {
+        wait_until(text, || {
+            cluster.mcpp("alerts --format json --data-dir monitor.yaml.data").output().text().contains(text)
+        });
+    };
+    await_alert("it does not read more/unread");
+
+    let output = agent.stop();
+    await_alert("it is not ready");
+    assert_eq!(
+        Vec::from_iter(output.json().iter().map(|event| event["labels"]["team"].clone())),
+        ["red", "green"]
+    );
+    assert!(!output.stderr.contains("gap"), "{}", output.stderr);
+}

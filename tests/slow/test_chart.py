@@ -141,6 +141,45 @@ class Chart(ClusterCase):
         self.assertEqual(self.pages(), [("prod", "github", "firing")])
         run("helm", "uninstall", "--wait", "--namespace", "mcpp", "mcpp")
 
+    def test_a_stopped_agent_pages_once(self) -> None:
+        self.in_cluster(self.stop_agent)
+
+    def stop_agent(self) -> None:
+        """The server is its pod's second container, and only its Deployment gets the label."""
+        self.start_sinks()
+        server = workload("prod/shop", shell(IDLE, "mesh"), shell(calls(3, 0), "app"))
+        del server["spec"]["template"]["metadata"]["labels"]["mcpp.collect"]
+        apply(*map(namespace, ("mcpp", "prod")), server)
+        alerts = {
+            "evaluation_interval": "2s",
+            "defaults": {"mcpp_blind": {"engine_for": "20s"}},
+            "notifications": {"webhook": self.pager.url, "group_wait": "1s", "group_interval": "1s"},
+        }
+        self.helm(select={"namespaces": ["prod"]}, monitor={"storage": "", "alerts": alerts})
+        kubectl("--namespace", "mcpp", "rollout", "status", "daemonset/mcpp-agent")
+        kubectl("--namespace", "prod", "label", "deployment/shop", "mcpp.collect=true")
+        until("three calls", lambda: scrape(pod_address("agent", 9598), "mcp_tool_calls_total") == 3)
+        self.assertEqual(self.pages(), [])
+
+        def restarts() -> int:
+            [pod] = get("--namespace", "mcpp", "pods", "--selector", "app.kubernetes.io/component=agent")["items"]
+            return int(pod["status"]["containerStatuses"][0]["restartCount"])
+
+        kubectl("--namespace", "mcpp", "set", "env", "daemonset/mcpp-agent", "MCPP_API=nowhere")
+        until("the page", self.pages)
+        before = restarts()
+        until("another crash", lambda: restarts() > before)
+        kubectl("--namespace", "mcpp", "rollout", "undo", "daemonset/mcpp-agent")
+        until("the end of the alert", lambda: len(self.pages()) > 1)
+
+        pages = [(one["status"], one["labels"]["node"], one["labels"]["severity"]) for event in self.pager.events for one in event["alerts"]]
+        self.assertEqual(pages, [("firing", "node-1", "critical"), ("resolved", "node-1", "critical")])
+
+        apply(workload("prod/files", shell(IDLE), shell("sleep 3; exit 3", "auth")))
+        until("the page about the sidecar", lambda: "container auth" in json.dumps(self.pager.events))
+        until("four restarts", lambda: " 4 " in kubectl("--namespace", "prod", "get", "pods", "--selector", "app=files"))
+        self.assertEqual(len(self.pager.events), 3, self.pager.events)
+
     def refusal(self, values: str) -> str:
         """The message of an upgrade that stops before it creates a revision."""
         history = run("helm", "history", "--namespace", "mcpp", "mcpp")

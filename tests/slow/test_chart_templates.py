@@ -3,6 +3,7 @@
 import json
 import re
 import shutil
+import socket
 import subprocess
 from datetime import UTC, datetime
 from pathlib import Path
@@ -208,6 +209,7 @@ class ChartTemplates(Case):
         self.assertEqual(set(re.findall(r'deployment="(.*?)"', series)), {deployment}, series)
         until("the page", lambda: pager.events)
         self.assertEqual([one["labels"]["deployment"] for one in pager.events[0]["alerts"]], [deployment])
+        self.assertEqual(pager.events[0]["alerts"][0]["labels"]["host"], name or socket.gethostname())
 
     def test_clusters_on_one_topic_see_only_their_own_events(self) -> None:
         """The topic has one partition, so each cluster reads past the records of those before it."""

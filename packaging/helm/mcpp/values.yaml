@@ -5,8 +5,9 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []         # names of Secrets
 
-# Becomes the field `cluster` of each event. Clusters that share a Kafka need different names: each then has its own consumer
-# groups, and reads only its own records. Before you name or rename an installed release with Kafka, see `kafka.readAs`.
+# Becomes the field `cluster` of each event, and the label `host` of each alert. Clusters that share a Kafka need different names:
+# each then has its own consumer groups, and reads only its own records. Before you name or rename an installed release with Kafka,
+# see `kafka.readAs`.
 clusterName: ""
 
 # A Secret whose keys become variables, such as ${LOGS_TOKEN} in `sinks` or ${SLACK_URL} in `monitor.alerts`.
@@ -98,6 +99,7 @@ aggregator:
 monitor:
   enabled: true
   alerts: {}              # the contents of an alerts file, such as `notifications`
+  watchForwarders: true   # alert on the agents and aggregators, whose port 9600 it asks
   # `helm upgrade` can add storage to a monitor without any. Other changes work as for the aggregators.
   storage: 1Gi            # for alert state and silences; with "", a new pod notifies again
   storageClass: ""

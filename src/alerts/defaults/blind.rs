@@ -1,10 +1,13 @@
 //! The default rule about mcpp itself.
 
+use std::collections::BTreeMap;
+
 use super::RuleFacts;
 use crate::alerts::alert::{Alert, Labels};
 use crate::alerts::instances::Violation;
 use crate::alerts::notify::ReceiverFailure;
 use crate::event::{MINUTE, Nanos, nanos};
+use crate::health::forwarders::{ForwarderId, ForwarderPoll, ForwarderProblem};
 use crate::health::phrases::time_of_day;
 use crate::health::thresholds::Blind;
 use crate::health::{EnginePoll, Severity};
@@ -13,12 +16,12 @@ use crate::telemetry::account::{Component, Fault, Impact};
 use crate::telemetry::read_counters::GapCause;
 use crate::text::human::time_span;
 
-/// How long a gap keeps its alert firing.
-const GAP_DURATION: Nanos = 15 * MINUTE;
+/// How long a gap or another loss keeps its alert firing.
+pub const GAP_DURATION: Nanos = 15 * MINUTE;
 
 /// How long the cause of an alert must be absent after a start, before it counts as gone.
 pub(super) fn detection_time(alert: &Alert) -> Nanos {
-    if matches!(alert.label("cause"), Some("gap" | "removal" | "suspected_gap" | "retention")) {
+    if matches!(alert.label("cause"), Some("gap" | "removal" | "suspected_gap" | "retention" | "loss")) {
         GAP_DURATION
     } else {
         MINUTE
@@ -77,7 +80,75 @@ pub(super) fn evaluate(limits: Blind, facts: &RuleFacts<'_>) -> Vec<Violation> {
     let recent =
         facts.gaps.iter().filter(|(_, (time, _))| limits.gaps && facts.health.now - time < GAP_DURATION);
     all.extend(recent.map(|(cause, (time, log))| gap(*cause, *time, log)));
+    all.extend(forwarders(limits, facts));
+    all.extend(forwarder_losses(facts).filter(|_| limits.gaps));
     all
+}
+
+fn about_forwarder(found: Violation, id: &ForwarderId, severity: Severity, why: &str) -> Violation {
+    let found = found.label("severity", severity.alert_severity()).annotate("description", mask_text(why));
+    match id {
+        ForwarderId::Agent(node) => found.label("node", node),
+        ForwarderId::Aggregator(pod) => found.label("pod", pod),
+    }
+}
+
+fn forwarders(limits: Blind, facts: &RuleFacts<'_>) -> Vec<Violation> {
+    let engine_for = nanos(limits.engine_for.0);
+    let sink_for = nanos(limits.sink_for.0);
+    if let ForwarderPoll::Failed(why) = facts.forwarders {
+        let found = violation(
+            "forwarder",
+            engine_for,
+            "cannot watch its agents and aggregators",
+            "watches its agents and aggregators again",
+        );
+        let only_sustains = !facts.health.engines.iter().all(EnginePoll::has_succeeded);
+        return vec![Violation { only_sustains, ..found.annotate("description", why.clone()) }];
+    }
+
+    let to_violations = |(id, problem): (ForwarderId, ForwarderProblem)| {
+        let (severity, wait, text, why) = match &problem {
+            ForwarderProblem::Stopped(why) => {
+                (Severity::Lost, engine_for, "does not forward its logs", why.as_str())
+            }
+            ForwarderProblem::Undelivered(why) => (Severity::Lost, sink_for, "cannot deliver", why.as_str()),
+            ForwarderProblem::Partial(why) => {
+                (Severity::Warning, sink_for, "forwards only a part of its logs", why.as_str())
+            }
+            ForwarderProblem::Unreachable(why) => {
+                (Severity::Warning, engine_for, "does not answer, so its losses are unknown", why.as_str())
+            }
+            ForwarderProblem::Recovering => (Severity::Lost, 0, "", ""),
+        };
+        let found = violation("forwarder", wait, &format!("{id} {text}"), &format!("no logs wait for {id}"));
+        let only_sustains = problem == ForwarderProblem::Recovering;
+        let [found, other] =
+            Violation { only_sustains, ..about_forwarder(found, &id, severity, why) }.with_other_severity();
+        // A lasting warning must not keep a page open.
+        std::iter::once(found).chain((severity == Severity::Lost).then_some(other))
+    };
+    facts
+        .forwarders
+        .problems(facts.health.engines, facts.health.now)
+        .into_iter()
+        .flat_map(to_violations)
+        .collect()
+}
+
+fn forwarder_losses(facts: &RuleFacts<'_>) -> impl Iterator<Item = Violation> {
+    let mut texts = BTreeMap::<_, Vec<&str>>::new();
+    for loss in facts.forwarder_losses.after(facts.health.now - GAP_DURATION) {
+        texts.entry((&loss.id, loss.is_confirmed())).or_default().push(&loss.text);
+    }
+
+    texts.into_iter().map(|((id, is_confirmed), texts)| {
+        let (severity, verb) =
+            if is_confirmed { (Severity::Lost, "has") } else { (Severity::Warning, "may have") };
+        let recovery = format!("{id} has reported no further loss for {}", time_span(GAP_DURATION));
+        let found = violation("loss", 0, &format!("{id} {verb} lost records"), &recovery);
+        about_forwarder(found, id, severity, &texts.join("; "))
+    })
 }
 
 /// The violation for a source or sink that does not work, unless a failed poll of its backend has one.
@@ -129,7 +200,7 @@ fn gap(cause: GapCause, time: Nanos, log: &str) -> Violation {
         GapCause::SuspectedRotation => (
             Severity::Warning,
             "suspected_gap",
-            "The log was emptied or starts late, so some lines may be missing.",
+            "The log was emptied, was rotated or starts late, so some lines may be missing.",
         ),
         GapCause::Removal => {
             (Severity::Warning, "removal", "The container was removed, so its last lines may be missing.")

@@ -18,6 +18,7 @@ use crate::platform::recent_events::RecentEvents;
 use crate::platform::resource_usage::Usage;
 use crate::telemetry::account::{Component, Impact};
 
+mod forwarders;
 mod histories;
 mod unserved;
 

@@ -2,10 +2,10 @@
 //!
 //! * It runs on its own thread, so it responds even under load.
 //! * `/readyz` shows each pipeline's [account](crate::telemetry::account): the faults that make it unready as `reasons`,
-//!   the others as `warnings`, and the `losses`.
+//!   the others as `warnings`, and the `losses`. An agent adds the uids of the `pods` that it reads.
 
 use std::io;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use hyper::{HeaderMap, Method, StatusCode, header};
@@ -28,7 +28,7 @@ pub type RunningPipelines = Arc<RwLock<Vec<ObservedPipeline>>>;
 ///
 /// Fails if the address cannot be bound.
 pub fn serve(listen: SocketAddr, running: RunningPipelines) -> io::Result<SocketAddr> {
-    let listener = TcpListener::bind(listen)?;
+    let listener = crate::net::listen(listen)?;
     listener.set_nonblocking(true)?;
     let address = listener.local_addr()?;
     let runtime = crate::net::local_runtime()?;
@@ -86,6 +86,10 @@ fn ready(running: &RunningPipelines) -> ServerResponse {
         if !list.is_empty() {
             body[key] = list.into();
         }
+    }
+    let pods = Vec::from_iter(running.iter().flat_map(|one| one.progress.follow.pods()));
+    if !pods.is_empty() {
+        body["pods"] = pods.into_iter().flatten().collect();
     }
     response(status, "application/json", format!("{body}\n"))
 }

@@ -87,6 +87,11 @@ pub(crate) trait PathsProvider: Send {
     /// Describes a path, or returns `None` to skip it. `backlog` holds its rotated files among the listed paths.
     fn describe(&mut self, path: &Path, backlog: Vec<PathBuf>) -> Option<FileTarget>;
 
+    /// Whether a described path has stopped being selected. Its partition then pauses, once it has caught up.
+    fn is_deselected(&self, _path: &Path) -> bool {
+        false
+    }
+
     /// The path for a saved partition key and position.
     fn path_of(&self, key: &str, position: &serde_json::Value) -> Option<PathBuf>;
 
@@ -219,6 +224,8 @@ struct TailSlot {
     tail: Box<Tail>,
     state: SlotState,
     was_read: bool,
+    /// See [`PathsProvider::is_deselected`].
+    is_paused: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -266,7 +273,12 @@ impl FileServer {
             self.watch(&tail.target.path, at);
             self.paths.insert(tail.target.path.clone(), at);
         }
-        self.tails.push(TailSlot { tail: Box::new(tail), state: SlotState::Ready, was_read: false });
+        self.tails.push(TailSlot {
+            tail: Box::new(tail),
+            state: SlotState::Ready,
+            was_read: false,
+            is_paused: false,
+        });
     }
 
     /// Subscribes tail `at` to the changes of a path and its symlink targets.
@@ -404,7 +416,12 @@ impl FileServer {
 
     /// Steps one tail within the descriptor limits, and sends its idle marker if that is due.
     fn step(&mut self, at: usize, cx: &TailContext<'_>) -> ReadStep {
-        if self.waits_for_original(at, cx) {
+        let slot = &mut self.tails[at];
+        if slot.is_paused && slot.tail.is_removed(cx) {
+            return slot.tail.end(cx);
+        }
+        slot.is_paused = slot.is_paused && self.provider.is_deselected(&slot.tail.target.path);
+        if slot.is_paused || self.waits_for_original(at, cx) {
             self.tails[at].tail.tick(cx);
             return ReadStep::Idle;
         }
@@ -433,6 +450,7 @@ impl FileServer {
         }
         slot.was_read |= matches!(step, ReadStep::Progress | ReadStep::Renamed(_)) && slot.tail.is_open();
         if matches!(step, ReadStep::Idle) {
+            slot.is_paused = self.provider.is_deselected(&slot.tail.target.path);
             slot.tail.tick(cx);
             if self.limits.is_near() {
                 slot.tail.close_idle(cx);
@@ -554,6 +572,11 @@ impl FileServer {
             }
         }
         self.discover(cx);
+        for at in 0..self.tails.len() {
+            if self.tails[at].is_paused != self.provider.is_deselected(&self.tails[at].tail.target.path) {
+                self.wake(at);
+            }
+        }
         self.expire_positions(cx);
         dir_index::clear_cache();
     }

@@ -177,6 +177,11 @@ pub(super) fn guess_original_name(name: &str) -> Option<String> {
     numbered.or_else(|| (plain != name).then(|| plain.to_owned()))
 }
 
+/// Whether neither a log nor any of its rotated files exists.
+pub(crate) fn is_removed(path: &Path) -> bool {
+    !path.exists() && list(path).is_empty()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

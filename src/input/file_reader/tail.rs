@@ -1456,7 +1456,7 @@ impl Tail {
             return self.new_path(cx).is_none();
         }
         // Remaining rotated files would be re-read if the position were dropped.
-        !self.target.path.exists() && rotated_files::list(&self.target.path).is_empty()
+        rotated_files::is_removed(&self.target.path)
     }
 
     /// Resumes a renamed-file partition of an earlier run. Returns `None` if the file was removed.

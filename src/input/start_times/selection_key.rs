@@ -37,7 +37,8 @@ fn key_of(text: &str) -> String {
 fn criteria_text(engine: &EngineChoice, selection: &Selection, logs: Option<bool>) -> String {
     // The patterns are exhaustive, so that the author of a new field decides whether it selects containers.
     let EngineChoice { host, product, cluster } = engine;
-    let ClusterChoice { kubeconfig, context, namespaces, container, node, max_streams: _ } = cluster;
+    let ClusterChoice { kubeconfig, context, namespaces, container, node, only_pods: _, max_streams: _ } =
+        cluster;
     let Selection { all, targets, labels, projects, exclude, is_exact, allow_unmatched_globs: _ } = selection;
 
     let mut criteria = BTreeMap::from([
@@ -102,6 +103,7 @@ mod tests {
             namespaces: vec!["n".into(), "m".into()],
             container: Some("s".into()),
             node: Some("o".into()),
+            only_pods: false,
             max_streams: Some(7),
         };
         let selection = Selection {

@@ -32,11 +32,11 @@ impl Api {
         match *self {}
     }
 
-    pub(super) async fn get(&self, _: &str) -> Result<ResponseBody, ClusterError> {
+    pub(super) async fn get(&self, _: &str, _: Option<&str>) -> Result<ResponseBody, ClusterError> {
         match *self {}
     }
 
-    pub(super) async fn read(&self, _: &str) -> Result<Vec<u8>, ClusterError> {
+    pub(super) async fn read(&self, _: &str, _: Option<&str>) -> Result<Vec<u8>, ClusterError> {
         match *self {}
     }
 

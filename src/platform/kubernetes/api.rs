@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use http_body_util::BodyExt as _;
 use hyper::body::Bytes;
+use hyper::header::ACCEPT;
 use hyper::{Request, Response};
 use k8s_openapi::api::core::v1::Pod;
 use kube::Client;
@@ -186,12 +187,14 @@ impl Api {
     }
 
     /// Sends a request until its result is final.
-    async fn send(&self, path: &str) -> Result<Response<Body>, ClusterError> {
+    async fn send(&self, path: &str, accept: Option<&str>) -> Result<Response<Body>, ClusterError> {
         let server = &self.target.server;
         let mut retries = Retries::default();
         loop {
             let client = self.client().await?;
-            let request = Request::get(path).body(Body::empty());
+            let request = Request::get(path)
+                .header(ACCEPT, accept.unwrap_or("application/json, */*"))
+                .body(Body::empty());
             let request = request
                 .map_err(|cause| ClusterError::Settings(format!("invalid request {path}: {cause}")))?;
             let result = self.finish(async { Ok(client.send(request).await) }).await?;
@@ -212,9 +215,9 @@ impl Api {
     }
 
     /// Requests a path. A status other than 2xx is an error.
-    pub(super) async fn get(&self, path: &str) -> Result<ResponseBody, ClusterError> {
+    pub(super) async fn get(&self, path: &str, accept: Option<&str>) -> Result<ResponseBody, ClusterError> {
         let server = &self.target.server;
-        let response = self.send(path).await?;
+        let response = self.send(path, accept).await?;
         self.finish(async {
             let code = response.status();
             let body = ResponseBody { body: response.into_body(), server: server.clone() };
@@ -230,8 +233,8 @@ impl Api {
     }
 
     /// Requests a path, and returns the whole body.
-    pub(super) async fn read(&self, path: &str) -> Result<Vec<u8>, ClusterError> {
-        let body = self.get(path).await?;
+    pub(super) async fn read(&self, path: &str, accept: Option<&str>) -> Result<Vec<u8>, ClusterError> {
+        let body = self.get(path, accept).await?;
         self.finish(body.read_all(MAX_RESPONSE_BYTES)).await
     }
 

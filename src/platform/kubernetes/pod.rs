@@ -45,6 +45,13 @@ pub struct ContainerRun {
     pub is_out_of_memory: bool,
 }
 
+impl ContainerRun {
+    /// Its end, in whole seconds.
+    pub fn finished(&self) -> Option<Nanos> {
+        self.exit?.0
+    }
+}
+
 /// The two runs of a container whose logs the API serves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RunSlot {
@@ -109,6 +116,11 @@ impl Pod {
     /// Its namespace.
     pub fn namespace(&self) -> &str {
         &self.metadata.namespace
+    }
+
+    /// `NAMESPACE/POD`
+    pub fn scoped_name(&self) -> String {
+        format!("{}/{}", self.namespace(), self.name())
     }
 
     /// The uid in the name of its log directory. A static pod's differs from that of its mirror in the API.
@@ -239,15 +251,20 @@ impl Pod {
         named.or_else(|| self.spec.containers.iter().min_by_key(rank))
     }
 
-    /// The container whose log counts the pod's calls: a relay, or else the server.
+    /// The container whose command shows how calls are logged, if not the server's: the user's choice, or else a relay.
     pub(super) fn counted(&self, chosen: Option<&str>) -> Option<&ContainerSpec> {
-        let relay = self.containers().find(|one| chosen.is_none() && one.runs_relay());
-        relay.or_else(|| self.server(chosen))
+        self.containers().find(|one| chosen.map_or_else(|| one.runs_relay(), |name| one.name == name))
     }
 
-    /// Whether the calls in a container's log count.
-    pub fn counts_calls_of(&self, container: &str, chosen: Option<&str>) -> bool {
-        self.counted(chosen).is_none_or(|counted| counted.name == container)
+    /// Whether a relay in another container reports this one's calls.
+    pub(super) fn is_relayed(&self, container: &str) -> bool {
+        let mut relays = self.containers().filter(|one| one.runs_relay()).peekable();
+        relays.peek().is_some() && relays.all(|relay| relay.name != container)
+    }
+
+    /// Whether several of its containers run at a time.
+    pub(super) fn has_sidecars(&self) -> bool {
+        self.containers().filter(|one| !self.is_init_step(&one.name)).count() > 1
     }
 
     /// The template of a workload that the platform has named `TEMPLATE-8HEX`. Only its Deployment has the label.

@@ -11,7 +11,8 @@ use super::objects::{
     parse_quantity,
 };
 use super::state::{ClusterState, ControllerEntry, ControllerKey, PodEntry};
-use crate::event::{MINUTE, Nanos, Origin};
+use crate::event::pod_calls::PodCalls;
+use crate::event::{MINUTE, Nanos, ObservedElsewhere, Origin, SharedOrigin};
 use crate::platform::deployment::{CommandLine, ContainerState, Deployment, Details, HealthCheck, Port};
 use crate::platform::replica::{Replica, RestartedSidecar, Wait, Workload};
 
@@ -72,10 +73,24 @@ impl ClusterState {
 
     /// The origin of the log of a pod's container.
     pub fn to_origin(&self, pod: &Pod, container: &str) -> Origin {
-        pod.to_origin(
-            container,
-            self.controller_of(pod).into_iter().flat_map(|entry| &entry.object.metadata.labels),
-        )
+        pod.to_origin(container, self.workload_labels(pod).into_iter().flatten())
+    }
+
+    /// Adds to such an origin how its calls count beside those of the pod's other containers.
+    pub fn to_log_origin(
+        &self,
+        pod: &Pod,
+        container: &str,
+        origin: Origin,
+        calls: &PodCalls,
+    ) -> Arc<SharedOrigin> {
+        if pod.is_relayed(container) && self.chosen.is_none() {
+            return SharedOrigin::with_observed(origin, ObservedElsewhere::sidecar());
+        }
+
+        let mut shared = SharedOrigin::new(origin);
+        Arc::make_mut(&mut shared).pod_member = pod.has_sidecars().then(|| calls.join(container));
+        shared
     }
 }
 
@@ -291,7 +306,8 @@ fn describe(
     now: Nanos,
 ) -> Deployment {
     let (chosen, none) = (state.chosen.as_deref(), ContainerSpec::default());
-    let (server, counted) = (pod.server(chosen).unwrap_or(&none), pod.counted(chosen).unwrap_or(&none));
+    let server = pod.server(chosen).unwrap_or(&none);
+    let counted = pod.counted(chosen).unwrap_or(server);
     let (status, origin) = (pod.status_of(&server.name), state.to_origin(pod, &server.name));
     let latest_warning = |starts: &[&str]| {
         let matching = state

@@ -36,6 +36,8 @@ pub struct PodEntry {
     pub is_deleted: bool,
     /// The [version](ClusterState::version) of its latest change.
     pub version: u64,
+    /// The version that added it.
+    pub first_version: u64,
     /// The events of its server, each with the version that added it.
     events: VecDeque<(u64, ContainerEvent)>,
     /// The runs whose start is in `events`, and whether their exit is.
@@ -67,6 +69,8 @@ pub struct ClusterState {
     /// The uids of the deleted pods with the times of their deletion, oldest first.
     deleted: VecDeque<(Nanos, String)>,
     pub(super) controllers: BTreeMap<ControllerKey, ControllerEntry>,
+    /// The labels of the deleted controllers whose pods are still known, so that these stay selected to their last line.
+    last_labels: BTreeMap<ControllerKey, BTreeMap<String, String>>,
     /// By the uids of the pod and of the event.
     warnings: BTreeMap<(String, String), Warning>,
     /// The failing watches of pods and controllers, by path.
@@ -88,6 +92,7 @@ impl ClusterState {
             controllers,
             warnings,
             failures,
+            last_labels: BTreeMap::new(),
             version: 1,
             controllers_version: 0,
             clock: 0,
@@ -142,6 +147,26 @@ impl ClusterState {
         self.controllers.get(&ClusterState::controller_key(pod)?)
     }
 
+    /// The labels of a pod's workload.
+    pub(super) fn workload_labels(&self, pod: &Pod) -> Option<&BTreeMap<String, String>> {
+        let key = ClusterState::controller_key(pod)?;
+        self.controllers
+            .get(&key)
+            .map(|entry| &entry.object.metadata.labels)
+            .or_else(|| self.last_labels.get(&key))
+    }
+
+    fn remove_controller(&mut self, key: ControllerKey) {
+        let Some(entry) = self.controllers.remove(&key) else { return };
+        self.last_labels.insert(key, entry.object.metadata.labels);
+
+        if self.last_labels.len() > 2 * self.pods.len() {
+            let used: HashSet<_> =
+                self.pods().filter_map(|entry| ClusterState::controller_key(&entry.pod)).collect();
+            self.last_labels.retain(|key, _| used.contains(key));
+        }
+    }
+
     /// The events that were added after a version, oldest first. After the first call, a change without an event of its
     /// own, such as to a pod's readiness, gives an `update` without a time.
     pub(super) fn events_after(&self, version: u64) -> Vec<ContainerEvent> {
@@ -171,7 +196,8 @@ impl ClusterState {
 
     /// `is_news`: the events follow all known ones, as opposed to being the history in a first list.
     fn store_pod(&mut self, pod: Pod, is_news: bool) {
-        let entry = self.pods.entry(pod.uid().to_owned()).or_default();
+        let new = || PodEntry { first_version: self.version + 1, ..PodEntry::default() };
+        let entry = self.pods.entry(pod.uid().to_owned()).or_insert_with(new);
         if *entry.pod == pod {
             return;
         }
@@ -226,9 +252,10 @@ impl ClusterState {
     ) {
         let keys: HashSet<_> =
             listed.iter().map(|one| (&one.metadata.namespace, &one.metadata.name)).collect();
-        self.controllers.retain(|(own, own_kind, name), _| {
-            *own_kind != kind || namespace.is_some_and(|listed| listed != own) || keys.contains(&(own, name))
+        let unlisted = self.controllers.keys().filter(|(own, own_kind, name)| {
+            *own_kind == kind && namespace.is_none_or(|listed| listed == own) && !keys.contains(&(own, name))
         });
+        Vec::from_iter(unlisted.cloned()).into_iter().for_each(|key| self.remove_controller(key));
         listed.into_iter().for_each(|one| self.apply_controller(kind, one, false));
     }
 
@@ -237,8 +264,7 @@ impl ClusterState {
         let key = (object.metadata.namespace.clone(), kind, object.metadata.name.clone());
         self.version += 1;
         if is_deleted {
-            self.controllers.remove(&key);
-            return;
+            return self.remove_controller(key);
         }
         let entry = self.controllers.entry(key).or_default();
         if entry.object.metadata.labels != object.metadata.labels {

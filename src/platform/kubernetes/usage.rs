@@ -67,7 +67,7 @@ pub(super) struct UsageCache {
 }
 
 async fn request(api: Arc<Api>, path: String) -> Figures {
-    let text = api.read(&path).await?;
+    let text = api.read(&path, None).await?;
     let report: Report =
         serde_json::from_slice(&text).map_err(|cause| ClusterError::InvalidResponse(cause.to_string()))?;
     let mut all = HashMap::new();

@@ -171,11 +171,28 @@ impl Watcher {
         Ok(())
     }
 
+    /// Asks for objects of the kind `reduced`, if this is an agent's watch of workloads. It needs only their labels.
+    fn media_types(&self, reduced: &str) -> Option<String> {
+        let needs_only_labels = self.is_for_node && self.resource != Resource::Pods;
+        needs_only_labels
+            .then(|| format!("application/json;as={reduced};g=meta.k8s.io;v=v1,application/json"))
+    }
+
     async fn read_pages<T: DeserializeOwned>(&mut self) -> Result<Vec<T>, ClusterError> {
         let mut all = Vec::new();
-        let mut start = if self.is_for_node { "&resourceVersion=0".to_owned() } else { String::new() };
+        let accept = self.media_types("PartialObjectMetadataList");
+        let mut range =
+            format!("limit={PAGE_SIZE}{}", if self.is_for_node { "&resourceVersion=0" } else { "" });
         loop {
-            let page: Page = parse(&self.api.read(&format!("{}limit={PAGE_SIZE}{start}", self.path)).await?)?;
+            let page: Page = match self.api.read(&format!("{}{range}", self.path), accept.as_deref()).await {
+                // The server has forgotten the version of the earlier pages. One whole list cannot expire.
+                Err(ClusterError::Rejected { status: EXPIRED, .. }) if range.contains("continue") => {
+                    all.clear();
+                    range.clear();
+                    continue;
+                }
+                text => parse(&text?)?,
+            };
             if page.metadata.resource_version.is_empty() {
                 return Err(ClusterError::InvalidResponse("it is no list of objects".to_owned()));
             }
@@ -184,7 +201,7 @@ impl Watcher {
                 self.version = page.metadata.resource_version;
                 return Ok(all);
             }
-            start = format!("&continue={}", percent_encode(&page.metadata.next_page));
+            range = format!("limit={PAGE_SIZE}&continue={}", percent_encode(&page.metadata.next_page));
         }
     }
 
@@ -195,7 +212,7 @@ impl Watcher {
             "{}watch=true&allowWatchBookmarks=true&timeoutSeconds={seconds}&resourceVersion={version}",
             self.path
         );
-        let mut body = self.api.get(&path).await?;
+        let mut body = self.api.get(&path, self.media_types("PartialObjectMetadata").as_deref()).await?;
         self.set_failure(None);
         let (deadline, mut pending) = (Instant::now() + WATCH_DURATION + WATCH_GRACE, Vec::new());
         let stalled = ClusterError::Unreachable {

@@ -3,8 +3,9 @@
 //! * A new file waits a few seconds for its pod, and is then read under the names in its path. Its origin is completed
 //!   as soon as the pod is known, so an outage of the API server delays no line for long.
 //! * A file whose selection depends on the pod waits for as long as it exists, with a warning.
+//! * When labels change, a file gets a new origin. It pauses while it is not selected.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,8 +16,10 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::event::pod::{ANNOTATION_PREFIX, NODE_LABEL, UID_LABEL};
-use crate::event::{ObservedElsewhere, Origin, SharedOrigin};
+use crate::event::pod_calls::PodCalls;
+use crate::event::{Origin, SharedOrigin};
 use crate::input::SourceSender;
+use crate::input::file_reader::rotated_files::is_removed;
 use crate::net::backoff::Backoff;
 use crate::platform::discovery::ClusterChoice;
 use crate::platform::kubernetes::{Cluster, ClusterState, PodEntry};
@@ -60,6 +63,15 @@ pub(super) enum PodLookup {
 /// The cache, or why the API server has not answered yet.
 type Connection = Result<watch::Receiver<ClusterState>, String>;
 
+/// A file that has a partition.
+struct OpenLog {
+    key: String,
+    /// The origin with the names of its path.
+    named: Origin,
+    current: Arc<SharedOrigin>,
+    is_selected: bool,
+}
+
 /// The pods of this node.
 pub(super) struct PodMetadata {
     node: String,
@@ -69,8 +81,11 @@ pub(super) struct PodMetadata {
     state: watch::Receiver<Connection>,
     /// The files without a known pod, and since when.
     waiting: HashMap<PathBuf, Instant>,
-    /// The partition keys and origins of the files that are read without their pod.
-    incomplete: HashMap<PathBuf, (String, Origin)>,
+    open: HashMap<PathBuf, OpenLog>,
+    /// The version of the cache that `open` reflects.
+    version: Option<u64>,
+    /// By the pod's uid.
+    calls: HashMap<String, PodCalls>,
     patience: Duration,
     _connection: JoinSet<()>,
 }
@@ -79,6 +94,7 @@ impl PodMetadata {
     /// Connects in the background, and waits briefly for the first list. With `once`, no file waits for its pod.
     pub(super) async fn start(
         settings: &PodMetadataSettings,
+        selects_by_labels: bool,
         health: Arc<SourceHealth>,
         once: bool,
     ) -> PodMetadata {
@@ -89,6 +105,7 @@ impl PodMetadata {
         let choice = ClusterChoice {
             kubeconfig: settings.kubeconfig.clone(),
             node: Some(node.clone()),
+            only_pods: !selects_by_labels,
             ..ClusterChoice::default()
         };
         let (connected, mut state) = watch::channel(Err("it has not answered".to_owned()));
@@ -101,14 +118,16 @@ impl PodMetadata {
             health,
             state,
             waiting: HashMap::new(),
-            incomplete: HashMap::new(),
+            open: HashMap::new(),
+            version: None,
+            calls: HashMap::new(),
             patience: if once { Duration::ZERO } else { PATIENCE },
             _connection: connection,
         }
     }
 
     /// The complete origin of a log that has the names of its path, and whether its pod is an MCP server.
-    fn complete(&self, named: &Origin) -> Option<(Arc<SharedOrigin>, bool)> {
+    fn complete(&mut self, named: &Origin) -> Option<(Arc<SharedOrigin>, bool)> {
         let ([namespace, name, container], uid) = (named.pod()?, named.label(UID_LABEL));
         let cache = self.state.borrow().clone().ok()?;
         let state = cache.borrow();
@@ -132,11 +151,9 @@ impl PodMetadata {
                 origin.labels.push((key, value.clone()));
             }
         }
-        // In other pods, nothing says which container is a server.
-        let is_server = is_mcp(&state.to_deployment(entry));
-        let is_counted = entry.pod.counts_calls_of(container, None) || !is_server;
-        let observed = if is_counted { ObservedElsewhere::default() } else { ObservedElsewhere::sidecar() };
-        Some((SharedOrigin::with_observed(origin, observed), is_server))
+
+        let calls = self.calls.entry(entry.pod.uid().to_owned()).or_default();
+        Some((state.to_log_origin(&entry.pod, container, origin, calls), is_mcp(&state.to_deployment(entry))))
     }
 
     /// Why the cache cannot know new pods.
@@ -158,35 +175,68 @@ impl PodMetadata {
         if since.elapsed() < self.patience { PodLookup::Waiting } else { PodLookup::Unknown }
     }
 
-    /// Notes that a file is read without its pod, and returns its origin until then.
-    pub(super) fn read_without_pod(
+    /// Notes that a file is read, and returns its origin. Without `found`, its pod is not known yet.
+    pub(super) fn open(
         &mut self,
         path: &Path,
-        key: &str,
+        key: String,
         mut named: Origin,
+        found: Option<Arc<SharedOrigin>>,
     ) -> Arc<SharedOrigin> {
         self.waiting.remove(path);
         named.labels.push((NODE_LABEL.to_owned(), self.node.clone()));
-        self.incomplete.insert(path.to_owned(), (key.to_owned(), named.clone()));
-        SharedOrigin::new(named)
+
+        let current = found.unwrap_or_else(|| SharedOrigin::new(named.clone()));
+        self.open
+            .insert(path.to_owned(), OpenLog { key, named, current: current.clone(), is_selected: true });
+        current
+    }
+
+    /// Whether a file has a partition, but its labels have stopped matching.
+    pub(super) fn is_deselected(&self, path: &Path) -> bool {
+        self.open.get(path).is_some_and(|log| !log.is_selected)
+    }
+
+    /// The uids of the pods whose files are read.
+    pub(super) fn selected_pods(&self) -> BTreeSet<String> {
+        let selected = self.open.values().filter(|log| log.is_selected);
+        selected.filter_map(|log| log.current.origin.label(UID_LABEL)).map(str::to_owned).collect()
+    }
+
+    fn cache_version(&self) -> Option<u64> {
+        self.state.borrow().as_ref().ok().map(|cache| cache.borrow().version())
     }
 
     /// Whether a file may be described differently at the next attempt.
-    pub(super) fn is_waiting(&self) -> bool {
-        !self.waiting.is_empty() || !self.incomplete.is_empty()
+    pub(super) fn has_changed(&self) -> bool {
+        !self.waiting.is_empty() || self.version != self.cache_version()
     }
 
-    /// Completes the origins whose pods have appeared, and forgets the files that are not among the sorted `paths`.
-    pub(super) fn update(&mut self, paths: &[PathBuf], sender: &SourceSender) {
+    /// Applies the changes of the cache, and forgets the deleted files. `paths` are the existing ones, sorted.
+    pub(super) fn update(
+        &mut self,
+        paths: &[PathBuf],
+        sender: &SourceSender,
+        selects: impl Fn(&Origin, bool) -> bool,
+    ) {
         self.waiting.retain(|path, _| paths.binary_search(path).is_ok());
-        for (path, (key, named)) in std::mem::take(&mut self.incomplete) {
-            match self.complete(&named) {
-                _ if paths.binary_search(&path).is_err() => {}
-                Some((origin, _)) => {
-                    sender.rename(&key, origin.origin.deployment.clone().unwrap_or_default().as_str(), origin)
-                }
-                None => drop(self.incomplete.insert(path, (key, named))),
+        // A path is missing for a moment while it is rotated.
+        self.open.retain(|path, _| paths.binary_search(path).is_ok() || !is_removed(path));
+        self.calls.retain(|_, calls| calls.is_in_use());
+
+        let version = self.cache_version();
+        if std::mem::replace(&mut self.version, version) == version {
+            return;
+        }
+        for (path, mut log) in std::mem::take(&mut self.open) {
+            if let Some((found, is_server)) =
+                self.complete(&log.named).filter(|(found, _)| found.origin != log.current.origin)
+            {
+                log.is_selected = selects(&found.origin, is_server);
+                log.current = found.clone();
+                sender.rename(&log.key, log.current.origin.deployment.as_deref().unwrap_or_default(), found);
             }
+            self.open.insert(path, log);
         }
     }
 }
@@ -212,6 +262,9 @@ async fn keep_connected(choice: ClusterChoice, connected: watch::Sender<Connecti
         }
         tokio::time::sleep(backoff.next_delay()).await;
     };
+    if let Some(error) = cluster.denied().first() {
+        tracing::warn!("the labels of workloads do not select their pods: {error}");
+    }
     let mut state = cluster.subscribe();
     if state.borrow().pods().next().is_none() {
         report(&no_pods(choice.node.as_deref().unwrap_or_default()));

@@ -11,15 +11,12 @@ use std::time::Duration;
 use super::frames::{RecordSplitter, ReplayCursor};
 use crate::event::{Identity, NO_TIME, Nanos, unix_now};
 use crate::input::DynDecoder;
-use crate::input::backlog_limit::{BacklogLimit, TailLimit, TrialEvent, WINDOW_GROWTH};
+use crate::input::backlog_limit::{BacklogLimit, TailLimit, TailTrial};
 use crate::platform::client::{ReadTimeout, ResponseBody};
 use crate::platform::{Client, EngineProduct};
 
 /// Minimum number of lines in the first trial.
 const FIRST_LINES: u64 = 1024;
-
-/// Maximum number of trials. The log's size is unknown, so this bounds the cost of a filter that rarely matches.
-const MAX_TRIALS: usize = 4;
 
 /// Time limit while following. It is well below the time after which a silent partition counts as having no backlog.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(2);
@@ -49,7 +46,9 @@ impl TailSearch {
             return None;
         }
         let search = async {
-            let (lines, needed_from) = self.find(client, log).await?;
+            let tail = self.limit.tail.as_ref()?;
+            let (lines, needed_from) =
+                tail.find_lines(FIRST_LINES, |lines| self.run_trial(tail, client, log, lines)).await?;
             let mut body = request(client, log, lines, follows).await?;
             let (first, buffered) = self.peek(&mut body).await?;
             (first < needed_from).then(|| {
@@ -60,29 +59,8 @@ impl TailSearch {
         tokio::time::timeout(if follows { FOLLOW_TIMEOUT } else { Duration::MAX }, search).await.ok()?
     }
 
-    /// Returns the number of lines to request, and the time of the first record that they must include.
-    async fn find(&self, client: &Client, log: &str) -> Option<(u64, Nanos)> {
-        let tail = self.limit.tail.as_ref()?;
-        let mut lines = (tail.events as u64).checked_mul(2)?.max(FIRST_LINES);
-        let (mut previous, mut needed_from) = (None, NO_TIME);
-        for _ in 0..MAX_TRIALS {
-            let (found, cursor) = self.run_trial(tail, request(client, log, lines, false).await?).await?;
-            if tail.is_confirmed(previous.as_deref(), &found) {
-                return Some((lines, needed_from));
-            }
-            if cursor.delivered() < lines {
-                return None;
-            }
-            (previous, needed_from, lines) = (Some(found), cursor.streams.first, lines * WINDOW_GROWTH);
-        }
-        None
-    }
-
-    async fn run_trial(
-        &self,
-        tail: &TailLimit,
-        mut body: ResponseBody,
-    ) -> Option<(Vec<TrialEvent>, ReplayCursor)> {
+    async fn run_trial(&self, tail: &TailLimit, client: &Client, log: &str, lines: u64) -> Option<TailTrial> {
+        let mut body = request(client, log, lines, false).await?;
         let mut trial = tail.stages.start(self.decoder.clone(), Identity::Container, tail.events);
         let (mut splitter, mut cursor) = (self.splitter(), ReplayCursor::default());
         let mut more = true;
@@ -95,7 +73,11 @@ impl TailSearch {
             }
         }
         let is_intact = !cursor.is_desynced() && cursor.take_engine_error().is_none();
-        is_intact.then_some((trial.finish()?, cursor))
+        is_intact.then_some(TailTrial {
+            events: trial.finish()?,
+            lines: cursor.delivered(),
+            first: cursor.streams.first,
+        })
     }
 
     /// Reads up to the first record. Returns its time and the bytes read.

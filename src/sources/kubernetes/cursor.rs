@@ -15,7 +15,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::event::{Nanos, SECOND};
 
 /// How far times may go backwards between stdout and stderr.
-const DISORDER: Nanos = SECOND;
+pub(super) const DISORDER: Nanos = SECOND;
 
 /// How far a followed response may fall behind its best delay. A kubelet rotates at most every three seconds.
 const MAX_LAG: Nanos = 2 * SECOND;
@@ -60,7 +60,8 @@ pub(super) enum Verdict {
 #[derive(Debug)]
 pub(super) struct ResponseScan {
     follows: bool,
-    is_seeking: bool,
+    /// Whether it has yet to reach the anchor or a new line.
+    pub is_seeking: bool,
     previous: Option<LineKey>,
     /// The least delay between a line's time and its arrival.
     best_delay: Nanos,

@@ -1,6 +1,6 @@
 //! Starts a reader for each run of the selected pods' containers, as the watch cache shows them.
 //!
-//! * Restart numbers show the runs that began and vanished between two changes of a pod. They are gaps.
+//! * A pod whose labels change gets new origins, and its readers pause while it is not selected.
 //! * A finished run's position is kept while the API still serves the run, so that a restart does not read it again.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -13,8 +13,11 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 
 use super::Kubernetes;
-use super::reader::{ReaderContext, ReaderEnd, RunName, RunPosition, RunReader};
-use crate::event::{NO_TIME, Nanos, ObservedElsewhere, Origin, SECOND, SharedOrigin, nanos, unix_now};
+use super::reader::{ReaderEnd, RunReader};
+use super::reader_context::{ReaderContext, RunName, RunPosition};
+use super::run_plan::{Expectation, RunPlanner, Sighting};
+use crate::event::pod_calls::PodCalls;
+use crate::event::{NO_TIME, Nanos, Origin, SharedOrigin, nanos, unix_now};
 use crate::input::lifecycle::{LifecycleSender, lifecycle_container, saved_event_time};
 use crate::input::start_times::{SelectionKey, SelectionStart, StartTimes};
 use crate::input::{RunMode, Shutdown, SourceError, SourceSender};
@@ -22,7 +25,7 @@ use crate::net::backoff::Backoff;
 use crate::platform::Deployment;
 use crate::platform::backend::Backend as _;
 use crate::platform::events::{ContainerAction, ContainerEvent};
-use crate::platform::kubernetes::{Cluster, ClusterState, ContainerRun, PodEntry, RunSlot};
+use crate::platform::kubernetes::{Cluster, ClusterState, ContainerRun, Pod, PodEntry};
 use crate::platform::recent_events::RecentEvents;
 use crate::platform::select::ResolvedSelection;
 use crate::sources::container_files::pod_origin;
@@ -44,17 +47,26 @@ const POLL_SPACING: Duration = Duration::from_millis(50);
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_NAMED: usize = 20;
 
-/// A selected pod.
+/// A pod that is or was selected.
 #[derive(Default)]
 struct KnownPod {
     name: String,
     /// Its runs by partition key, and whether each is still being read.
     runs: HashMap<String, bool>,
-    /// The number of each container's next run.
-    next_runs: HashMap<String, u32>,
+    planner: RunPlanner,
+    is_selected: watch::Sender<bool>,
+    /// The labels in the origins of its runs.
+    labels: Vec<(String, String)>,
+    calls: PodCalls,
     /// The version of the cache up to which its events were sent.
     version: u64,
     history: RecentEvents,
+}
+
+impl KnownPod {
+    fn to_origin(&self, state: &ClusterState, pod: &Pod, run: &RunName) -> Arc<SharedOrigin> {
+        state.to_log_origin(pod, &run.container, state.to_origin(pod, &run.container), &self.calls)
+    }
 }
 
 struct Supervisor {
@@ -198,9 +210,7 @@ impl Supervisor {
         self.read_until = saved.iter().filter_map(|position| position.cursor.latest).max();
         self.start_times = selection_start.map(|start| StartTimes::take(&sender, start, self.read_until));
         for RunPosition { run, .. } in &saved {
-            let pod = self.pods.entry(run.uid.clone()).or_default();
-            let next = pod.next_runs.entry(run.container.clone()).or_default();
-            *next = (*next).max(run.number + 1);
+            self.pods.entry(run.uid.clone()).or_default().planner.note(&run.container, run.number);
         }
         self.apply(state);
         for RunPosition { run, is_done, .. } in saved {
@@ -217,7 +227,11 @@ impl Supervisor {
             } else {
                 let origin = pod_origin(&run.namespace, &run.pod, &run.uid, &run.container);
                 let origin = SharedOrigin::new(Origin { deployment: Some(run.deployment.clone()), ..origin });
-                self.spawn(run, origin, self.source.since, false, None);
+                // The reader reports the loss, unless the pod exists and is not selected.
+                if state.pod(&uid).is_none_or(|entry| entry.is_deleted) {
+                    pod.is_selected.send_replace(true);
+                }
+                self.spawn(run, origin, self.source.since, Expectation::Rest);
             }
         }
         let keys = sender.unclaimed();
@@ -269,29 +283,70 @@ impl Supervisor {
             self.apply_pod(state, entry);
         }
         self.version = state.version();
-        let names: HashSet<&String> = self.pods.values().map(|pod| &pod.name).collect();
+        let selected = self.pods.values().filter(|pod| *pod.is_selected.borrow());
+        let names: HashSet<&String> = selected.map(|pod| &pod.name).collect();
         self.shared.sender.progress().follow.deployments.set(names.len() as u64);
     }
 
     fn apply_pod(&mut self, state: &ClusterState, entry: &PodEntry) {
-        let (pod, is_start) = (&entry.pod, self.version == 0);
-        let (deployment, chosen) = (state.to_deployment(entry), self.source.engine.cluster.container.clone());
+        let pod = &entry.pod;
+        let is_start = self.version == 0;
+        let deployment = state.to_deployment(entry);
+        let chosen = self.source.engine.cluster.container.clone();
         let is_selected = self.selection.matches(&deployment)
             && self.own_pod.as_deref() != Some(pod.name())
-            && chosen.as_ref().is_none_or(|name| pod.has_container(name));
-        // A pod whose labels have changed stays selected.
-        let is_known = self.pods.get(pod.uid()).is_some_and(|known| known.version > 0);
-        if !is_known && (!is_selected || is_start && entry.is_deleted) {
-            return;
+            && chosen.as_ref().is_none_or(|name| pod.has_container(name))
+            && !(is_start && entry.is_deleted);
+        if !is_selected {
+            return self.deselect(state, pod);
         }
-        let (shared, shown) = (self.shared.clone(), format!("{}/{}", pod.namespace(), pod.name()));
+
         let known = self.pods.entry(pod.uid().to_owned()).or_default();
-        known.name = deployment.scoped_name();
-        let notice = |notice| shared.sender.progress().follow.push_notice(notice);
-        if !is_known && !is_start {
-            notice(FollowNotice::Joined(shown.clone()));
+        let was_selected = known.is_selected.send_replace(true);
+        if !was_selected && !is_start {
+            self.shared.sender.progress().follow.push_notice(FollowNotice::Joined(pod.scoped_name()));
         }
-        let is_new = |event: &&ContainerEvent| is_known || !is_start || event.time >= self.events_since;
+        known.name = deployment.scoped_name();
+        if known.labels != deployment.labels {
+            known.labels.clone_from(&deployment.labels);
+            for name in pod
+                .runs()
+                .map(|run| RunName::new(pod, &run))
+                .filter(|name| known.runs.get(&name.key()) == Some(&true))
+            {
+                self.shared.sender.rename(&name.key(), &name.shown(), known.to_origin(state, pod, &name));
+            }
+        }
+        self.send_events(state, entry, deployment);
+
+        // A pod that is selected later has a past as well.
+        let is_old = is_start || !was_selected && entry.first_version <= self.version;
+        let runs = pod.runs().take(if self.source.logs { usize::MAX } else { 0 });
+        for run in runs.filter(|run| chosen.as_ref().is_none_or(|name| *name == run.container)) {
+            self.open_run(state, pod, &run, is_old);
+        }
+        self.retire(state, pod.uid());
+    }
+
+    /// Pauses the readers of a pod that was selected. Its further runs and events are no loss.
+    fn deselect(&mut self, state: &ClusterState, pod: &Pod) {
+        let Some(known) = self.pods.get_mut(pod.uid()).filter(|_| self.version > 0) else { return };
+        if known.is_selected.send_replace(false) {
+            self.shared.sender.progress().follow.push_notice(FollowNotice::Left(pod.scoped_name()));
+        }
+        known.planner = RunPlanner::default();
+        known.version = state.version();
+        self.retire(state, pod.uid());
+    }
+
+    fn send_events(&mut self, state: &ClusterState, entry: &PodEntry, deployment: Deployment) {
+        let Some(known) = self.pods.get_mut(entry.pod.uid()) else { return };
+        let shared = &self.shared;
+        let shown = entry.pod.scoped_name();
+        let notice = |notice| shared.sender.progress().follow.push_notice(notice);
+
+        let is_start = self.version == 0;
+        let is_new = |event: &&ContainerEvent| !is_start || event.time >= self.events_since;
         let events = Vec::from_iter(entry.events_after(known.version).filter(is_new).cloned());
         known.version = state.version();
         for event in events.iter().filter(|_| !shared.mode.once) {
@@ -309,70 +364,45 @@ impl Supervisor {
         if shared.mode.once {
             self.past_events.push((deployment, events));
         }
-        let runs = pod.runs().take(if self.source.logs { usize::MAX } else { 0 });
-        for run in runs.filter(|run| chosen.as_ref().is_none_or(|name| *name == run.container)) {
-            // A pod that is selected later has a past as well.
-            let is_old = is_start || !is_known && entry.version <= self.version;
-            self.open_run(state, entry, &run, is_old);
-        }
-        self.retire(state, pod.uid());
     }
 
     /// Starts a run's reader, unless it has had one. `is_old`: the run is from before its pod was selected.
-    fn open_run(&mut self, state: &ClusterState, entry: &PodEntry, run: &ContainerRun, is_old: bool) {
-        let pod = &entry.pod;
-        let name = RunName {
-            namespace: pod.namespace().to_owned(),
-            pod: pod.name().to_owned(),
-            uid: pod.uid().to_owned(),
-            container: run.container.clone(),
-            id: run.id.clone(),
-            number: run.number,
-            deployment: pod.deployment(),
-        };
-        let (key, known) = (name.key(), self.pods.entry(name.uid.clone()).or_default());
-        if known.runs.contains_key(&key) {
+    fn open_run(&mut self, state: &ClusterState, pod: &Pod, run: &ContainerRun, is_old: bool) {
+        let name = RunName::new(pod, run);
+        let key = name.key();
+        let known = self.pods.entry(name.uid.clone()).or_default();
+        let saved = self.shared.sender.peek(&key).and_then(|position| RunPosition::decode(&key, position));
+        if known.runs.contains_key(&key) && saved.as_ref().is_none_or(|saved| saved.is_done) {
+            known.planner.note(&run.container, run.number);
             return;
         }
         known.runs.insert(key.clone(), false);
-        let is_counted = pod.counts_calls_of(&run.container, self.source.engine.cluster.container.as_deref());
-        let observed = if is_counted { ObservedElsewhere::default() } else { ObservedElsewhere::sidecar() };
-        let origin = SharedOrigin::with_observed(state.to_origin(pod, &run.container), observed);
-        let expected = known.next_runs.get(&run.container).copied();
-        let is_history = is_old && expected.is_none();
-        let next = expected.unwrap_or(if is_old { run.number } else { 0 });
-        known.next_runs.insert(run.container.clone(), next.max(run.number + 1));
-        if run.number > next {
-            let text = format!(
-                "{} before run {} left no log",
-                count((run.number - next).into(), "run"),
-                run.number + 1
-            );
-            self.shared.report_gap(GapCause::Removal, &name, &origin, &text);
-        }
-        let saved = self.shared.sender.peek(&key).and_then(|position| RunPosition::decode(&key, position));
+
         let reached = saved.as_ref().map(|saved| saved.cursor.latest.unwrap_or(NO_TIME));
         let start_time = self.start_times.as_ref().filter(|_| is_old).and_then(|times| match self.version {
             0 => times.assign(&self.shared.sender, &key, reached, run.started),
             _ => saved.is_none().then(unix_now),
         });
         let since = self.source.since.max(start_time);
-        let has_ended_earlier =
-            run.exit.and_then(|(time, _)| time).is_some_and(|end| Some(end + SECOND) < since);
-        // Between two restarts, a status may show a run again that it has already dropped.
-        let is_retired = run.slot == RunSlot::Previous && run.number < next;
-        let is_awaited = !is_old
-            || saved.is_some()
-            || start_time.is_some_and(|time| run.started > Some(time))
-            || self.version == 0 && self.read_until.is_some_and(|time| run.started > Some(time));
-        if !saved.map_or(has_ended_earlier || is_retired, |saved| saved.is_done) {
-            self.spawn(
-                name,
-                origin,
-                since,
-                is_history && run.exit.is_some(),
-                run.started.filter(|_| is_awaited),
-            );
+        let read_until = self.read_until.filter(|_| self.version == 0);
+        let sighting = match saved {
+            Some(RunPosition { is_done: true, .. }) => Sighting::Finished,
+            Some(_) => Sighting::Resumed,
+            None if is_old => {
+                Sighting::Existing { wanted_from: start_time.into_iter().chain(read_until).min() }
+            }
+            None => Sighting::New,
+        };
+
+        let plan = known.planner.plan(run, sighting, since);
+        let origin = known.to_origin(state, pod, &name);
+        if plan.missed > 0 {
+            let text =
+                format!("{} before run {} left no log", count(plan.missed.into(), "run"), run.number + 1);
+            self.shared.report_gap(GapCause::Removal, &name, &origin, &text);
+        }
+        if let Some(expectation) = plan.expectation {
+            self.spawn(name, origin, since, expectation);
         }
     }
 
@@ -381,13 +411,15 @@ impl Supervisor {
         name: RunName,
         origin: Arc<SharedOrigin>,
         since: Option<Nanos>,
-        has_ended_before: bool,
-        expected_from: Option<Nanos>,
+        expectation: Expectation,
     ) {
-        let (uid, key) = (name.uid.clone(), name.key());
-        self.pods.entry(uid.clone()).or_default().runs.insert(key.clone(), true);
-        let reader = RunReader::open(self.shared.clone(), name, origin, since, has_ended_before)
-            .expecting_from(expected_from);
+        let uid = name.uid.clone();
+        let key = name.key();
+        let known = self.pods.entry(uid.clone()).or_default();
+        known.runs.insert(key.clone(), true);
+
+        let is_selected = known.is_selected.subscribe();
+        let reader = RunReader::open(self.shared.clone(), name, origin, since, expectation, is_selected);
         self.readers.spawn(async move { (uid, key, reader.run().await) });
     }
 

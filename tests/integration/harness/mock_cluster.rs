@@ -117,7 +117,9 @@ fn answer(objects: &Mutex<Objects>, request: &RecordedRequest) -> HttpReply {
             let log = own.logs.get(&format!("{pod}/{}{slot}", parameter("container").unwrap()));
             let since = parameter("sinceTime").unwrap_or_default().replace("%3A", ":");
             let lines = log.into_iter().flat_map(|log| log.split_inclusive('\n'));
-            let text = String::from_iter(lines.filter(|line| *line >= since.get(..19).unwrap_or_default()));
+            let lines = Vec::from_iter(lines.filter(|line| *line >= since.get(..19).unwrap_or_default()));
+            let tail = parameter("tailLines").map_or(usize::MAX, |count| count.parse().unwrap());
+            let text = lines[lines.len().saturating_sub(tail)..].concat();
             return HttpReply::Full(200, Vec::new(), text.into_bytes());
         }
         _ if path.contains("metrics.k8s.io") => return status(404, "not found"),

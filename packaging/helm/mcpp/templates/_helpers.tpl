@@ -90,7 +90,6 @@ metadata:
 
 {{/* Grants `rules` to the part's service account: in each of `namespaces`, or else in the whole cluster. */}}
 {{- define "mcpp.rbac" -}}
-{{ include "mcpp.serviceAccount" . }}
 {{- range $namespace := .namespaces | default (list "") | uniq }}
 {{- $kind := empty $namespace | ternary "ClusterRole" "Role" }}
 ---

@@ -8,7 +8,7 @@ select.: [serversOnly, namespaces, labels]
 kafka.: [brokers, topic, settings, readAs]
 agent.: [enabled, priority, dataDir, {{ $pod }}]
 aggregator.: [replicas, storage, storageClass, topologySpreadConstraints, {{ $pod }}]
-monitor.: [enabled, alerts, storage, storageClass, {{ $pod }}]
+monitor.: [enabled, alerts, watchForwarders, storage, storageClass, {{ $pod }}]
 {{- range list "agent" "aggregator" "monitor" }}
 {{ . }}.serviceAccount.: [create, name, annotations]
 {{ . }}.resources.: [requests, limits, claims]

@@ -33,6 +33,7 @@ sinks:
 {{- $part := dict "root" . "part" "agent" "counts" (empty .Values.kafka.brokers) }}
 {{- $pods := dict "apiGroups" (list "") "resources" (list "pods") "verbs" (list "list" "watch") }}
 {{- $workloads := dict "apiGroups" (list "apps") "resources" (list "deployments" "statefulsets" "daemonsets") "verbs" (list "list" "watch") }}
+{{ include "mcpp.serviceAccount" $part }}
 {{ include "mcpp.rbac" (merge (dict "rules" (list $pods $workloads)) $part) }}
 ---
 {{ include "mcpp.configMap" $part }}

@@ -1,3 +1,17 @@
+{{/* The setting `forwarders` of the monitor's alerts, or nothing. */}}
+{{- define "mcpp.forwarders" -}}
+{{- $names := dict }}
+{{- if .Values.agent.enabled }}
+  {{- $_ := include "mcpp.name" (dict "root" . "part" "agent") | set $names "agents" }}
+{{- end }}
+{{- if and .Values.kafka.brokers .Values.aggregator.replicas }}
+  {{- $_ := include "mcpp.name" (dict "root" . "part" "aggregator") | set $names "aggregators" }}
+{{- end }}
+{{- if and $names (dig "watchForwarders" true .Values.monitor) }}
+  {{- set $names "namespace" .Release.Namespace | toJson }}
+{{- end }}
+{{- end }}
+
 {{- define "mcpp.pipeline.monitor" -}}
 name: monitor
 sources:
@@ -27,7 +41,18 @@ stages:
   - when: not exists(event.kind) or exists(tool.name)
     stages: {{- include "mcpp.stages" . | nindent 6 }}
   {{- end }}
-alerts: {{- .Values.monitor.alerts | default true | toYaml | nindent 2 }}
+{{- $alerts := .Values.monitor.alerts | default dict | deepCopy }}
+{{- if kindIs "bool" $alerts }}
+  {{- $alerts = dict }}
+{{- else if and (kindIs "slice" $alerts) (kindIs "map" (first $alerts)) }}
+  {{- $alerts = dict "alerts" $alerts }}
+{{- end }}
+{{- /* Any other value names files, which have their own settings. */}}
+{{- if kindIs "map" $alerts }}
+  {{- with include "mcpp.forwarders" . }}{{ $alerts = merge $alerts (dict "forwarders" (fromJson .)) }}{{ end }}
+  {{- with .Values.clusterName }}{{ $alerts = merge $alerts (dict "host" (toString .)) }}{{ end }}
+{{- end }}
+alerts: {{- $alerts | default true | toYaml | nindent 2 }}
 {{- end }}
 
 {{- if .Values.monitor.enabled }}
@@ -43,7 +68,12 @@ alerts: {{- .Values.monitor.alerts | default true | toYaml | nindent 2 }}
 {{- if not .Values.kafka.brokers }}
 {{- $rules = append $rules (dict "apiGroups" (list "") "resources" (list "pods/log") "verbs" (list "get")) }}
 {{- end }}
+{{ include "mcpp.serviceAccount" $part }}
 {{ include "mcpp.rbac" (merge (dict "rules" $rules "namespaces" .Values.select.namespaces) $part) }}
+{{- if and (include "mcpp.forwarders" .) .Values.select.namespaces (not (has .Release.Namespace .Values.select.namespaces)) }}
+{{- $pods := dict "apiGroups" (list "") "resources" (list "pods") "verbs" $watch }}
+{{ include "mcpp.rbac" (merge (dict "rules" (list $pods) "namespaces" (list .Release.Namespace)) $part) }}
+{{- end }}
 ---
 {{ include "mcpp.statefulSet" $part }}
 {{- end }}
