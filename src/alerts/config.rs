@@ -395,6 +395,9 @@ impl AlertsReader<'_> {
                     help,
                 );
             }
+            if let Some(error) = named.exempt_nodes.iter().find_map(|glob| glob::Pattern::new(glob).err()) {
+                self.diags.error(node.range.clone(), "invalid glob in `exempt_nodes`", error.msg, None);
+            }
             config.forwarders = Some(named);
         }
         config.host = given.host.take().or(config.host.take());

@@ -34,7 +34,7 @@ use crate::activity::counter::MAX_LIVE_ENTRIES;
 use crate::activity::counts::{Pairs, labelled_server};
 use crate::activity::log_counts::LogCounts;
 use crate::event::{MINUTE, Nanos, SECOND, ServerId, is_container_id, nanos};
-use crate::health::forwarders::{ForwarderLosses, ForwarderPoll};
+use crate::health::forwarders::{ForwarderLosses, ForwarderPoll, UncoveredNodes};
 use crate::health::{EnginePoll, Facts, HealthSettings, HealthState, container_metrics};
 use crate::metrics::catalog::lookup;
 use crate::metrics::{MetricValue, MetricsSnapshot, Series};
@@ -123,6 +123,7 @@ pub struct EvaluatorState {
     /// The time and the log of the latest gap of each cause.
     gaps: BTreeMap<GapCause, (Nanos, String)>,
     forwarder_losses: ForwarderLosses,
+    uncovered_nodes: UncoveredNodes,
     parcel_id: i64,
     /// Windows that the log clock has not reached.
     upcoming: LogCounts,
@@ -313,6 +314,7 @@ impl Evaluator {
         }
         self.state.gaps.extend(seen.gaps.iter().map(|(cause, log)| (*cause, (seen.now, log.clone()))));
         self.state.forwarder_losses.observe(&seen.forwarders, seen.now, GAP_DURATION);
+        self.state.uncovered_nodes.observe(&seen.forwarders, &seen.engines, seen.now, GAP_DURATION);
         self.observe_containers(seen);
         let mut decisions = Decisions { restarts: self.decide_restarts(seen), ..Decisions::default() };
         self.load_scale_queries(seen);
@@ -625,9 +627,20 @@ impl Evaluator {
                 may_fire: pass != Pass::Replay,
                 may_resolve: self.is_window_full(pass, time, rule.window()),
                 is_unknown: &|labels| match rule {
-                    DefaultRule::Blind(_) if labels.contains_key("node") || labels.contains_key("pod") => {
+                    DefaultRule::Blind(_)
+                        if labels.get("cause").is_some_and(|cause| cause == "forwarder") =>
+                    {
                         self.unobserved.engines > 0
-                            || matches!(seen.forwarders, ForwarderPoll::Pending | ForwarderPoll::Failed(_))
+                            || match seen.forwarders {
+                                ForwarderPoll::Disabled => false,
+                                ForwarderPoll::Pending => true,
+                                ForwarderPoll::Failed(_) => {
+                                    labels.contains_key("node") || labels.contains_key("pod")
+                                }
+                                ForwarderPoll::Listed { .. } => labels
+                                    .get("node")
+                                    .is_some_and(|node| self.state.uncovered_nodes.is_idle(node, time)),
+                            }
                     }
                     DefaultRule::Blind(_) => {
                         is_warming_up && (labels.contains_key("sink") || labels.contains_key("source"))

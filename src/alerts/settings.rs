@@ -52,6 +52,9 @@ pub struct ForwarderSettings {
     pub namespace: String,
     /// The name of the agents' DaemonSet.
     pub agents: Option<String>,
+    /// Names or globs of the nodes that need no agent.
+    #[serde(default)]
+    pub exempt_nodes: Vec<String>,
     /// The name of the aggregators' workload.
     pub aggregators: Option<String>,
     /// The port of their API.

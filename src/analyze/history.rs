@@ -102,6 +102,8 @@ impl Merge for LastLine {
 pub(super) struct Container {
     pub(super) span: TimeSpan,
     pub(super) image: Option<String>,
+    /// Its name within its pod. A sidecar does not replace the server.
+    pub(super) role: Option<Box<str>>,
 }
 
 /// The life of one deployment.
@@ -123,6 +125,9 @@ impl History {
         }
         if origin.image > container.image {
             container.image.clone_from(&origin.image);
+        }
+        if container.role.is_none() {
+            container.role = origin.pod().map(|[.., name]| name.into());
         }
         self.containers.len() > known
     }

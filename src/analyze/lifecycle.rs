@@ -108,6 +108,7 @@ struct Life<'a> {
     /// Whether its last event is an exit.
     has_exited: bool,
     image: Option<&'a str>,
+    role: Option<&'a str>,
 }
 
 impl<'a> Life<'a> {
@@ -127,6 +128,7 @@ impl<'a> Life<'a> {
             last,
             deployment: &deployment.name,
             start: events.first().filter(|event| event.action == Action::Start).map(|event| event.time),
+            role: container.role.as_deref(),
             has_exited: events.last().is_some_and(|event| event.action != Action::Start),
             image: events.iter().find_map(|event| event.image.as_deref()).or(container.image.as_deref()),
         })
@@ -134,7 +136,7 @@ impl<'a> Life<'a> {
 
     /// Whether this container has taken the place of `old`, which was there first. Otherwise both are replicas.
     fn replaces(&self, old: &Life<'_>) -> bool {
-        if is_balancer_name(self.deployment) != is_balancer_name(old.deployment) {
+        if self.role != old.role || is_balancer_name(self.deployment) != is_balancer_name(old.deployment) {
             return false;
         }
         let has_new_image =

@@ -13,6 +13,9 @@ use super::tool_calls::{Signals, ToolCallCoverage};
 /// How far apart two reports of a call may be. One container may log its start, and another its end.
 const MAX_DISTANCE: Nanos = 30 * SECOND;
 
+/// The same if one name only ends in the other, as those of two tools may.
+const MAX_ALIAS_DISTANCE: Nanos = 2 * SECOND;
+
 /// Periods kept for one kind of report about one tool. The oldest are merged.
 const MAX_PERIODS: usize = 16;
 
@@ -98,8 +101,10 @@ impl PodMember {
         let tools = others.flat_map(|(_, (_, tools))| tools);
         let related = tools.filter(|(name, _)| extends(name, tool) || extends(tool, name));
         let originals = related.filter_map(|(name, periods)| {
+            let is_alias = name != tool && !name.is_empty() && !tool.is_empty();
+            let limit = if is_alias { MAX_ALIAS_DISTANCE } else { MAX_DISTANCE };
             let original =
-                periods[report as usize].iter_mut().find(|one| one.may_repeat(self.index, time))?;
+                periods[report as usize].iter_mut().find(|one| one.may_repeat(self.index, time, limit))?;
             Some((name != tool, original))
         });
         if let Some((_, original)) = originals.min_by_key(|(differs, original)| (*differs, original.last)) {
@@ -127,9 +132,9 @@ impl PodMember {
 }
 
 impl Period {
-    fn may_repeat(&self, container: usize, time: Nanos) -> bool {
+    fn may_repeat(&self, container: usize, time: Nanos, limit: Nanos) -> bool {
         let distance = time.abs_diff(time.clamp(self.first, self.last));
-        distance <= MAX_DISTANCE.unsigned_abs() && self.repeated.get(&container) < Some(&self.count)
+        distance <= limit.unsigned_abs() && self.repeated.get(&container) < Some(&self.count)
     }
 
     fn absorb(&mut self, other: Period) {
@@ -160,6 +165,13 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn a_longer_name_is_another_tool_unless_the_times_agree() {
+        let pod = PodCalls::default();
+        assert!(pod.join("docs").admit(CallReport::Call, "search", 0));
+        assert!(pod.join("code").admit(CallReport::Call, "code_search", 20 * SECOND));
+    }
 
     proptest! {
         #[test]

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use glob::Pattern;
 use serde::{Deserialize, Serialize};
 
 use super::EnginePoll;
@@ -82,8 +83,8 @@ pub enum ForwarderPoll {
     Failed(String),
     /// Their pods, oldest first.
     Listed {
-        /// Whether each node with a selected pod needs an agent.
-        expects_agents: bool,
+        /// The nodes that need no agent.
+        exempt_nodes: Vec<Pattern>,
         /// Agents and aggregators.
         forwarders: Vec<Forwarder>,
     },
@@ -94,7 +95,7 @@ pub enum ForwarderPoll {
 pub enum ForwarderProblem {
     /// They do not arrive.
     Stopped(String),
-    /// They wait in the topic for an aggregator's sink.
+    /// They wait for one of the final sinks.
     Undelivered(String),
     /// Some do not arrive.
     Partial(String),
@@ -107,28 +108,30 @@ pub enum ForwarderProblem {
 impl ForwarderPoll {
     /// The problems of the forwarders, and the missing agents.
     pub fn problems(&self, engines: &[EnginePoll], now: Nanos) -> Vec<(ForwarderId, ForwarderProblem)> {
-        let ForwarderPoll::Listed { expects_agents, forwarders } = self else { return Vec::new() };
+        let ForwarderPoll::Listed { exempt_nodes, forwarders } = self else { return Vec::new() };
         let own = BTreeSet::from_iter(forwarders.iter().map(|one| &one.pod.id));
         let latest = BTreeMap::from_iter(forwarders.iter().map(|one| (&one.id, one)));
 
         let aggregators = latest.keys().filter(|id| matches!(id, ForwarderId::Aggregator(_)));
         let mut needed = BTreeMap::from_iter(aggregators.map(|id| ((*id).clone(), Vec::new())));
+        let has_aggregators = !needed.is_empty();
         let statuses =
             engines.iter().find(|poll| poll.is_cluster).into_iter().flat_map(|poll| &poll.statuses);
-        for pod in
-            statuses.map(|status| &status.deployment).filter(|pod| *expects_agents && !own.contains(&pod.id))
-        {
+        for pod in statuses.map(|status| &status.deployment).filter(|pod| !own.contains(&pod.id)) {
             let writes = matches!(pod.state, ContainerState::Running | ContainerState::Restarting);
-            if let Some(node) = pod.label(NODE_LABEL).filter(|_| writes) {
+            if let Some(node) = pod
+                .label(NODE_LABEL)
+                .filter(|node| writes && !exempt_nodes.iter().any(|one| one.matches(node)))
+            {
                 needed.entry(ForwarderId::Agent(node.to_owned())).or_default().push(pod);
             }
         }
 
         let judge = |(id, pods): (ForwarderId, Vec<&Deployment>)| {
             let problem = match latest.get(&id) {
-                Some(forwarder) => forwarder.problem(&pods, now)?,
+                Some(forwarder) => forwarder.problem(&pods, has_aggregators, now)?,
                 None => ForwarderProblem::Stopped(
-                    "it has no pod; check the DaemonSet's events, tolerations and node selector".to_owned(),
+                    "it has no pod; check the DaemonSet's events, tolerations and node selector, or add the node to `exempt_nodes`".to_owned(),
                 ),
             };
             Some((id, problem))
@@ -151,7 +154,7 @@ fn started(pod: &Deployment) -> Option<Nanos> {
 
 impl Forwarder {
     /// `pods` are those that it must read.
-    fn problem(&self, pods: &[&Deployment], now: Nanos) -> Option<ForwarderProblem> {
+    fn problem(&self, pods: &[&Deployment], has_aggregators: bool, now: Nanos) -> Option<ForwarderProblem> {
         let restarts = self.pod.details.as_ref().and_then(|details| details.restarts).unwrap_or(0);
         let has_restarted = |within: Nanos| restarts > 0 && started(&self.pod) > Some(now - within);
         if self.pod.state != ContainerState::Running || has_restarted(PROBATION) {
@@ -171,8 +174,8 @@ impl Forwarder {
             Err(why) => return Some(ForwarderProblem::Stopped(format!("it is not ready: {why}"))),
         };
         if !readiness.reasons.is_empty() {
-            let waits = matches!(self.id, ForwarderId::Aggregator(_))
-                && readiness.reasons.iter().all(|one| one.sink.is_some());
+            let is_last = matches!(self.id, ForwarderId::Aggregator(_)) || !has_aggregators;
+            let waits = is_last && readiness.reasons.iter().all(|one| one.sink.is_some());
             let why = join(&readiness.reasons);
             return Some(if waits {
                 ForwarderProblem::Undelivered(why)
@@ -214,6 +217,37 @@ impl Forwarder {
             _ => "has restarted".to_owned(),
         };
         format!("its pod {} {state}", replica.pod)
+    }
+}
+
+/// The nodes whose agent did not work when a pod last needed it, with that time. Their alerts outlast the pauses between
+/// short pods.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct UncoveredNodes(BTreeMap<String, Nanos>);
+
+impl UncoveredNodes {
+    /// Applies a poll. A node is forgotten once it has a working agent, or has needed none for `retention`.
+    pub fn observe(&mut self, poll: &ForwarderPoll, engines: &[EnginePoll], now: Nanos, retention: Nanos) {
+        let ForwarderPoll::Listed { forwarders, .. } = poll else { return };
+        self.0.retain(|_, time| (0..retention).contains(&(now - *time)));
+        for forwarder in forwarders {
+            if let ForwarderId::Agent(node) = &forwarder.id
+                && !matches!(forwarder.problem(&[], false, now), Some(ForwarderProblem::Stopped(_)))
+            {
+                self.0.remove(node);
+            }
+        }
+
+        for problem in poll.problems(engines, now) {
+            if let (ForwarderId::Agent(node), ForwarderProblem::Stopped(_)) = problem {
+                self.0.insert(node, now);
+            }
+        }
+    }
+
+    /// Whether it is such a node, and has no pod that needs its agent.
+    pub fn is_idle(&self, node: &str, now: Nanos) -> bool {
+        self.0.get(node).is_some_and(|time| *time < now)
     }
 }
 

@@ -79,7 +79,14 @@ impl ForwarderPoller {
             let id = ForwarderId::Aggregator(name);
             forwarders.push(Forwarder { id, pod: Deployment::default(), readiness: Err(String::new()) });
         }
-        Ok(ForwarderPoll::Listed { expects_agents: self.settings.agents.is_some(), forwarders })
+
+        let globs = self
+            .settings
+            .exempt_nodes
+            .iter()
+            .map(String::as_str)
+            .chain(self.settings.agents.is_none().then_some("*"));
+        Ok(ForwarderPoll::Listed { exempt_nodes: globs.flat_map(glob::Pattern::new).collect(), forwarders })
     }
 
     fn identify(&self, pod: &Deployment) -> Option<ForwarderId> {

@@ -221,11 +221,6 @@ impl Cluster {
         self.warning_watchers.get_or_init(start).await;
     }
 
-    /// The missing permissions for workloads, without which their labels select nothing.
-    pub fn denied(&self) -> &[ClusterError] {
-        &self.denied
-    }
-
     /// The name of its context, or its address.
     pub fn name(&self) -> &str {
         self.api.name()

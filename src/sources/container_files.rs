@@ -37,7 +37,7 @@ use crate::telemetry::read_counters::GapCause;
 use crate::wording::count;
 use lost_runs::RunNumbers;
 use metadata::ContainerInfo;
-use pod_metadata::{PodLookup, PodMetadata, PodMetadataSettings};
+use pod_metadata::{FoundPod, PodLookup, PodMetadata, PodMetadataSettings};
 
 pub(super) use metadata::{container_origin, docker_origin, pod_origin};
 
@@ -165,8 +165,10 @@ impl ContainerFiles {
                 .all(|(key, value)| origin.label(key).is_some_and(|own| value.is_empty() || own == value))
     }
 
-    fn selects_pod(&self, origin: &Origin, is_server: bool) -> bool {
-        self.selects(origin) && (is_server || !self.wants_only_servers())
+    /// `None` if that depends on labels that are missing.
+    fn selects_pod(&self, pod: &FoundPod) -> Option<bool> {
+        let is_selected = self.selects(&pod.origin.origin) && (pod.is_server || !self.wants_only_servers());
+        (is_selected || !(pod.lacks_labels && self.selects_by_labels())).then_some(is_selected)
     }
 
     fn selects_by_labels(&self) -> bool {
@@ -276,7 +278,7 @@ struct ContainerLogs {
     pods: Option<PodMetadata>,
     sender: Arc<SourceSender>,
     runs: RunNumbers,
-    /// The files whose selection is undecided, once that has been reported.
+    /// The files whose selection is undecided.
     undecided: HashSet<PathBuf>,
 }
 
@@ -332,11 +334,18 @@ impl ContainerLogs {
         // A saved position shows that the file was selected.
         let is_saved = !is_required && self.sender.has_saved(&key);
         match pods.look_up(path, &origin) {
-            PodLookup::Found(found, is_server) => {
+            PodLookup::Found(found) => {
+                let Some(is_selected) =
+                    source.selects_pod(&found).or(self.sender.has_saved(&key).then_some(true))
+                else {
+                    self.undecided.insert(path.to_owned());
+                    return None;
+                };
                 self.undecided.remove(path);
-                if source.selects_pod(&found.origin, is_server) {
-                    return Some(pods.open(path, key, origin, Some(found)));
+                if is_selected {
+                    return Some(pods.open(path, key, origin, Some(found.origin)));
                 }
+
                 // If the pod is selected later, this run is no loss.
                 let (container, number, _) = metadata::pod_run(path)?;
                 self.runs.add(&container, number);
@@ -380,7 +389,7 @@ impl PathsProvider for ContainerLogs {
         self.runs.is_continuous |= self.sender.is_ready();
         let removed = Vec::from_iter(self.undecided.extract_if(|path| paths.binary_search(path).is_err()));
         if let Some(pods) = &mut self.pods {
-            pods.update(&paths, &self.sender, |origin, is_server| self.source.selects_pod(origin, is_server));
+            pods.update(&paths, &self.sender, |found| self.source.selects_pod(found));
             self.sender.progress().follow.set_pods(pods.health.name(), pods.selected_pods());
         }
         if let Some(pods) = &self.pods {

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use super::Progress;
 pub use super::health::{Component, Impact};
 use super::health::{Failing, SinkHealth, SourceHealth, UNREADY_AFTER};
+use super::read_counters::GapCause;
 
 /// The text of [`LossCause::SuspectedGaps`], by which a monitor recognises it in the account of an agent of any release.
 pub const SUSPECTED_GAPS: &str = "gaps in which records may be missing";
@@ -95,6 +96,8 @@ pub struct Account {
     pub losses: Vec<Loss>,
     /// Events that are neither stored nor lost yet, summed over the sinks.
     pub waiting: u64,
+    /// Whether a suspected gap is a [`GapCause::LostPosition`], which is rarely empty.
+    has_lost_position: bool,
 }
 
 impl Account {
@@ -103,9 +106,9 @@ impl Account {
         !self.faults.iter().any(Fault::blocks_readiness)
     }
 
-    /// Whether records are known to be lost.
+    /// Whether records are known or very likely to be lost.
     pub fn has_losses(&self) -> bool {
-        self.losses.iter().any(|loss| loss.cause != LossCause::SuspectedGaps)
+        self.has_lost_position || self.losses.iter().any(|loss| loss.cause != LossCause::SuspectedGaps)
     }
 
     /// The fault of a component.
@@ -170,6 +173,7 @@ impl Progress {
             account.waiting += counters.in_flight + counters.spooled;
             account.add_loss(LossCause::DeadLetters(name.clone()), counters.dead_lettered);
         }
+        account.has_lost_position = self.read.has_gap(GapCause::LostPosition);
         let (confirmed, suspected) = self.read.count_gaps();
         account.add_loss(LossCause::Gaps, confirmed);
         account.add_loss(LossCause::SuspectedGaps, suspected);
@@ -187,7 +191,6 @@ mod tests {
 
     use super::*;
     use crate::telemetry::BranchCounters;
-    use crate::telemetry::read_counters::GapCause;
 
     /// A started pipeline with one sink, in simulated time.
     struct Run {

@@ -15,8 +15,10 @@ pub enum GapCause {
     Rotation,
     /// A container was removed, possibly with unread output.
     Removal,
-    /// A log was emptied, was rotated or starts late, so lines may have been rotated away unread.
+    /// A log was emptied or starts late, so lines may have been rotated away unread.
     SuspectedRotation,
+    /// The last line that was read has been rotated away, with any that followed it.
+    LostPosition,
     /// A broker deleted unread records.
     Retention,
 }
@@ -84,6 +86,11 @@ impl ReadCounters {
         self.gaps.add(1);
         self.confirmed_gaps.add(cause.is_confirmed().into());
         latest.insert(cause, (self.gaps.get(), log.to_owned()));
+    }
+
+    /// Whether any gap has had this cause.
+    pub fn has_gap(&self, cause: GapCause) -> bool {
+        self.latest_gaps.lock().unwrap_or_else(PoisonError::into_inner).contains_key(&cause)
     }
 
     /// The numbers of confirmed and of suspected gaps.

@@ -394,6 +394,10 @@ fn the_source_resumes_and_reports_a_rotation() {
     let events = export::read(&cluster.dir.path().join("out.json"));
     assert_eq!(Vec::from_iter(events.iter().map(export::message)), ["a", "b", "c", "z"]);
     assert_eq!([&events[0]["namespace"], &events[0]["pod"], &events[0]["node"]], ["prod", PROD, "node-1"]);
+
+    cluster.objects().logs.insert(format!("{PROD}/server"), log(20, &["later"]));
+    let strict = cluster.mcpp("run pods.yaml --once --strict --data-dir data").output();
+    strict.assert_code(1).assert_stderr_contains("records may be missing");
 }
 
 #[test]
@@ -903,21 +907,70 @@ fn a_follower_pauses_while_a_label_is_missing() {
     assert_eq!(follower.stop().text(), "one\ntick\ntock\ntwo\n");
 }
 
-#[test]
-fn an_agent_selects_by_the_labels_of_a_deployment() {
+/// A pod with one line, of which only the Deployment is labelled.
+fn with_labelled_deployment() -> (MockCluster, std::path::PathBuf) {
     let cluster = MockCluster::start();
     let mut deployment = cluster.objects().find("Deployment", "fast");
     deployment["metadata"] =
         json!({ "name": "files", "namespace": "more", "uid": "files", "labels": { "mcpp.collect": "true" } });
     let files = pod(&cluster, "files-5d-a", json!({ "pod-template-hash": "5d" }), &["server"]);
-    write_node_log(&cluster, &files, 0, "line");
+    let file = write_node_log(&cluster, &files, 0, "first");
     cluster.objects().put(deployment);
     cluster.objects().put(owned_by(files, "ReplicaSet", "files-5d"));
-    assert_eq!(read_node(&cluster, "kubernetes: { servers_only: true }", "").0.len(), 1);
+    (cluster, file)
+}
 
-    cluster.objects().refusals = vec![("/apis/apps", 403)];
-    let (_, warnings) = read_node(&cluster, "kubernetes: { servers_only: true }", "");
-    assert!(warnings.contains("the labels of workloads do not select their pods"), "{warnings}");
+const SERVERS_ONLY: &str = "kubernetes: { servers_only: true }";
+
+#[test]
+fn an_agent_selects_by_the_labels_of_a_deployment_until_the_pod_has_ended() {
+    let (cluster, file) = with_labelled_deployment();
+    let read = || read_node(&cluster, SERVERS_ONLY, " --data-dir data").0[0]["message"].clone();
+    assert_eq!(read(), "first");
+
+    let mut ending = cluster.objects().find("Pod", "files");
+    ending["metadata"]["deletionTimestamp"] = json!("2026-12-29T03:20:00Z");
+    cluster.objects().all = vec![ending];
+    crate::harness::append(&file, std::fs::read_to_string(&file).unwrap().replace("first", "last"));
+    assert_eq!(read(), "last");
+}
+
+#[test]
+fn an_agent_without_the_workloads_reads_labelled_pods_and_keeps_asking() {
+    for (status, warning) in
+        [(403, "the labels of workloads do not select"), (504, "gap in the log of more/files")]
+    {
+        let (cluster, file) = with_labelled_deployment();
+        write_node_log(&cluster, &cluster.objects().find("Pod", PROD), 0, "labelled");
+        cluster.objects().refusals = vec![("/apis/apps", status)];
+        let agent = follow_node(&cluster, SERVERS_ONLY);
+        let has = |text| {
+            std::fs::read_to_string(cluster.dir.path().join("out.json")).is_ok_and(|all| all.contains(text))
+        };
+        wait_until("the labelled pod", || has("labelled"));
+
+        std::fs::remove_file(file).unwrap();
+        wait_until(warning, || agent.stderr_so_far().contains(warning));
+
+        write_node_log(&cluster, &cluster.objects().find("Pod", "files"), 1, "second");
+        cluster.objects().refusals.clear();
+        wait_until("the Deployment's pod", || has("second"));
+    }
+}
+
+#[test]
+fn a_sidecar_is_no_redeploy() {
+    let cluster = MockCluster::start();
+    let mut files = pod_with_sidecars(&cluster, &["front", "back"]);
+    files["spec"]["containers"][1]["image"] = json!("other:1");
+    cluster.objects().put(files);
+    cluster
+        .objects()
+        .logs
+        .extend([("files/front".into(), log(10, &[CALL])), ("files/back".into(), log(11, &[CALL]))]);
+
+    let report = cluster.mcpp("analyze files --namespace more --format json").output().assert_code(0);
+    assert!(!report.text().contains("image_before"), "{}", report.text());
 }
 
 #[test]
@@ -992,4 +1045,19 @@ fn an_agent_follows_labels_and_its_monitor_notices_its_end() {
         ["red", "green"]
     );
     assert!(!output.stderr.contains("gap"), "{}", output.stderr);
+}
+
+#[test]
+fn a_sidecar_between_two_runs_is_no_failed_check() {
+    let cluster = MockCluster::start();
+    let mut files = pod_with_sidecars(&cluster, &["server", "auth"]);
+    files["status"]["conditions"] = json!([{ "type": "Ready", "status": "False" }]);
+    let exit =
+        json!({ "exitCode": 3, "containerID": "c://a", "finishedAt": chrono::Utc::now().to_rfc3339() });
+    files["status"]["containerStatuses"][1] =
+        json!({ "name": "auth", "restartCount": 1, "state": { "terminated": exit } });
+    cluster.objects().put(files);
+
+    let found = health(&cluster, "--namespace more");
+    assert_eq!(found["files"], "critical: its container auth ended with exit code 3, and has had 1 restart");
 }

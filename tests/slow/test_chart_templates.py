@@ -122,7 +122,7 @@ class ChartTemplates(Case):
     def test_pod_values_reach_each_part(self) -> None:
         def additions(name: str) -> dict[str, Any]:
             return {
-                "env": [{"name": "WINNER", "value": name}, {"name": name, "value": "1"}],
+                "env": [{"name": "WINNER", "value": name}, {"name": name, "value": 1}],
                 "envFrom": [{"secretRef": {"name": name}}],
                 "extraVolumes": [{"name": name, "emptyDir": {}}],
                 "extraVolumeMounts": [{"name": name, "mountPath": f"/{name}"}],

@@ -57,10 +57,10 @@ agent:
   dataDir: ""             # on each node; default: /var/lib/mcpp-NAMESPACE-RELEASE
   nodeSelector: { kubernetes.io/os: linux }
   tolerations: [ { operator: Exists } ]
-  affinity: {}
+  affinity: {}            # default: not on Fargate or virtual kubelets
   priorityClassName: ""   # an existing class, instead of `priority`
   serviceAccount:
-    create: true          # false uses an existing account; the chart still grants its permissions
+    create: true          # false uses an existing or another part's account; the chart still grants its permissions
     name: ""              # default: RELEASE-PART
     annotations: {}       # such as eks.amazonaws.com/role-arn or iam.gke.io/gcp-service-account
   podSecurityContext: {}  # merged into the chart's

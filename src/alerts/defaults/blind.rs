@@ -96,15 +96,16 @@ fn about_forwarder(found: Violation, id: &ForwarderId, severity: Severity, why: 
 fn forwarders(limits: Blind, facts: &RuleFacts<'_>) -> Vec<Violation> {
     let engine_for = nanos(limits.engine_for.0);
     let sink_for = nanos(limits.sink_for.0);
-    if let ForwarderPoll::Failed(why) = facts.forwarders {
+    if let ForwarderPoll::Failed(why) = facts.forwarders
+        && facts.health.engines.iter().all(EnginePoll::has_succeeded)
+    {
         let found = violation(
             "forwarder",
             engine_for,
             "cannot watch its agents and aggregators",
             "watches its agents and aggregators again",
         );
-        let only_sustains = !facts.health.engines.iter().all(EnginePoll::has_succeeded);
-        return vec![Violation { only_sustains, ..found.annotate("description", why.clone()) }];
+        return vec![found.annotate("description", why.clone())];
     }
 
     let to_violations = |(id, problem): (ForwarderId, ForwarderProblem)| {
@@ -197,7 +198,7 @@ fn gap(cause: GapCause, time: Nanos, log: &str) -> Violation {
             "retention",
             "Records expired before they were read; increase the topic's retention.",
         ),
-        GapCause::SuspectedRotation => (
+        GapCause::SuspectedRotation | GapCause::LostPosition => (
             Severity::Warning,
             "suspected_gap",
             "The log was emptied, was rotated or starts late, so some lines may be missing.",

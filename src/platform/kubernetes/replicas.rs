@@ -264,6 +264,15 @@ fn lifecycle(
     )
 }
 
+/// Whether a container is between an exit and the readiness of its next run.
+fn is_restarting(status: &ContainerStatus, now: Nanos) -> bool {
+    let is_young = status.state.running.as_ref().is_none_or(|run| run.started_at > Some(now - START_PERIOD));
+    !status.ready
+        && is_young
+        && status.runs().any(|run| run.exit.is_some())
+        && start_failure(status).is_none()
+}
+
 /// The readiness of a running pod as a health check, with the cause of a failure.
 fn readiness(
     pod: &Pod,
@@ -276,6 +285,15 @@ fn readiness(
     if condition(conditions, "Ready", "True").is_some() {
         return (server.readiness_probe.is_some().then_some(HealthCheck::Healthy), None);
     }
+    // A sidecar's restart is no failed check, just as the server's is none.
+    let sidecars = pod.status.container_statuses.iter().chain(&pod.status.init_container_statuses);
+    let returns = |one: &&ContainerStatus| {
+        one.name != server.name && pod.spec.restart_policy == "Always" && !pod.has_completed(one)
+    };
+    if sidecars.filter(returns).any(|one| is_restarting(one, now)) {
+        return (None, None);
+    }
+
     let unready = conditions.iter().find(|one| one.kind == "Ready");
     let was_ready = unready.and_then(|one| one.last_transition_time) > started;
     let is_young = started.is_some_and(|started| now - started < START_PERIOD);

@@ -156,6 +156,14 @@ impl ClusterState {
             .or_else(|| self.last_labels.get(&key))
     }
 
+    /// Whether a pod's workload is unknown because of an outage, or because it was deleted before the pod.
+    pub fn has_missed_workload(&self, entry: &PodEntry) -> bool {
+        let is_ending = entry.is_deleted || entry.pod.metadata.deletion_timestamp.is_some();
+        let is_unknown =
+            ClusterState::controller_key(&entry.pod).is_some() && self.workload_labels(&entry.pod).is_none();
+        is_unknown && (is_ending || self.failure().is_some())
+    }
+
     fn remove_controller(&mut self, key: ControllerKey) {
         let Some(entry) = self.controllers.remove(&key) else { return };
         self.last_labels.insert(key, entry.object.metadata.labels);

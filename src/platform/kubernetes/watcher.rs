@@ -4,7 +4,7 @@
 //!   410 and an API server that has lost its history.
 //! * The server ends each watch after a while. One that outlasts that has lost its connection.
 
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -69,7 +69,9 @@ pub(super) struct Watcher {
     path: String,
     /// Whether the list may come from the API server's cache, so that a thousand agents do not scan etcd.
     is_for_node: bool,
+    /// Empty until a list has succeeded.
     version: String,
+    denial_warning: Once,
 }
 
 fn parse<'a, T: Deserialize<'a>>(text: &'a [u8]) -> Result<T, ClusterError> {
@@ -87,7 +89,7 @@ fn decode<T: DeserializeOwned>(object: &RawValue) -> Option<T> {
 }
 
 impl Watcher {
-    /// Lists the objects. With `node`, these are only the pods on it.
+    /// Lists the objects. With `node`, these are only the pods on it, and a failed list of workloads is repeated later.
     pub(super) async fn start(
         api: Arc<Api>,
         state: Arc<watch::Sender<ClusterState>>,
@@ -117,14 +119,19 @@ impl Watcher {
             path,
             is_for_node: node.is_some(),
             version: String::new(),
+            denial_warning: Once::new(),
         };
-        watcher.list().await?;
+        match watcher.list().await {
+            Err(error) if watcher.is_for_labels() => watcher.set_failure(Some(error)),
+            result => result?,
+        }
         Ok(watcher)
     }
 
     /// Watches until it is dropped.
     pub(super) async fn run(mut self) {
-        let (mut backoff, mut is_listed) = (Backoff::default(), true);
+        let mut backoff = Backoff::default();
+        let mut is_listed = !self.version.is_empty();
         loop {
             let began = Instant::now();
             let result = if is_listed { self.watch().await } else { self.list().await };
@@ -145,7 +152,15 @@ impl Watcher {
     }
 
     /// Warnings only add causes, so their watch is no reason to doubt the rest.
-    fn set_failure(&self, failure: Option<ClusterError>) {
+    fn set_failure(&self, mut failure: Option<ClusterError>) {
+        // An agent may be meant to have only the permission for pods.
+        if let Some(error) =
+            failure.take_if(|error| self.is_for_labels() && matches!(error, ClusterError::Forbidden { .. }))
+        {
+            self.denial_warning
+                .call_once(|| tracing::warn!("the labels of workloads do not select their pods: {error}"));
+        }
+
         if self.resource != Resource::Warnings {
             self.state.send_if_modified(|state| state.set_failure(&self.path, failure));
         }
@@ -171,10 +186,14 @@ impl Watcher {
         Ok(())
     }
 
-    /// Asks for objects of the kind `reduced`, if this is an agent's watch of workloads. It needs only their labels.
+    /// Whether it is an agent's watch of workloads, which needs only their labels.
+    fn is_for_labels(&self) -> bool {
+        self.is_for_node && self.resource != Resource::Pods
+    }
+
+    /// Asks for objects of the kind `reduced`, if those are enough.
     fn media_types(&self, reduced: &str) -> Option<String> {
-        let needs_only_labels = self.is_for_node && self.resource != Resource::Pods;
-        needs_only_labels
+        self.is_for_labels()
             .then(|| format!("application/json;as={reduced};g=meta.k8s.io;v=v1,application/json"))
     }
 

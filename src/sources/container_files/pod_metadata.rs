@@ -50,10 +50,18 @@ pub struct PodMetadataSettings {
     pub annotations: Vec<String>,
 }
 
+/// The facts that decide whether a file is selected.
+pub(super) struct FoundPod {
+    pub origin: Arc<SharedOrigin>,
+    pub is_server: bool,
+    /// Whether the labels of its workload are missing.
+    pub lacks_labels: bool,
+}
+
 /// What the API server knows about a file.
 pub(super) enum PodLookup {
-    /// The complete origin, and whether the pod is an MCP server.
-    Found(Arc<SharedOrigin>, bool),
+    /// It has the pod.
+    Found(FoundPod),
     /// The pod may still appear.
     Waiting,
     /// The pod has not appeared in time.
@@ -126,8 +134,8 @@ impl PodMetadata {
         }
     }
 
-    /// The complete origin of a log that has the names of its path, and whether its pod is an MCP server.
-    fn complete(&mut self, named: &Origin) -> Option<(Arc<SharedOrigin>, bool)> {
+    /// Finds the pod of a log that has the names of its path.
+    fn complete(&mut self, named: &Origin) -> Option<FoundPod> {
         let ([namespace, name, container], uid) = (named.pod()?, named.label(UID_LABEL));
         let cache = self.state.borrow().clone().ok()?;
         let state = cache.borrow();
@@ -153,7 +161,11 @@ impl PodMetadata {
         }
 
         let calls = self.calls.entry(entry.pod.uid().to_owned()).or_default();
-        Some((state.to_log_origin(&entry.pod, container, origin, calls), is_mcp(&state.to_deployment(entry))))
+        Some(FoundPod {
+            origin: state.to_log_origin(&entry.pod, container, origin, calls),
+            is_server: is_mcp(&state.to_deployment(entry)),
+            lacks_labels: state.has_missed_workload(entry),
+        })
     }
 
     /// Why the cache cannot know new pods.
@@ -167,9 +179,9 @@ impl PodMetadata {
 
     /// Looks up the pod of a file.
     pub(super) fn look_up(&mut self, path: &Path, named: &Origin) -> PodLookup {
-        if let Some((origin, is_server)) = self.complete(named) {
+        if let Some(found) = self.complete(named) {
             self.waiting.remove(path);
-            return PodLookup::Found(origin, is_server);
+            return PodLookup::Found(found);
         }
         let since = *self.waiting.entry(path.to_owned()).or_insert_with(Instant::now);
         if since.elapsed() < self.patience { PodLookup::Waiting } else { PodLookup::Unknown }
@@ -217,7 +229,7 @@ impl PodMetadata {
         &mut self,
         paths: &[PathBuf],
         sender: &SourceSender,
-        selects: impl Fn(&Origin, bool) -> bool,
+        selects: impl Fn(&FoundPod) -> Option<bool>,
     ) {
         self.waiting.retain(|path, _| paths.binary_search(path).is_ok());
         // A path is missing for a moment while it is rotated.
@@ -229,12 +241,16 @@ impl PodMetadata {
             return;
         }
         for (path, mut log) in std::mem::take(&mut self.open) {
-            if let Some((found, is_server)) =
-                self.complete(&log.named).filter(|(found, _)| found.origin != log.current.origin)
-            {
-                log.is_selected = selects(&found.origin, is_server);
-                log.current = found.clone();
-                sender.rename(&log.key, log.current.origin.deployment.as_deref().unwrap_or_default(), found);
+            if let Some(found) = self.complete(&log.named) {
+                log.is_selected = selects(&found).unwrap_or(log.is_selected);
+                if found.origin.origin != log.current.origin {
+                    log.current = found.origin.clone();
+                    sender.rename(
+                        &log.key,
+                        log.current.origin.deployment.as_deref().unwrap_or_default(),
+                        found.origin,
+                    );
+                }
             }
             self.open.insert(path, log);
         }
@@ -262,9 +278,6 @@ async fn keep_connected(choice: ClusterChoice, connected: watch::Sender<Connecti
         }
         tokio::time::sleep(backoff.next_delay()).await;
     };
-    if let Some(error) = cluster.denied().first() {
-        tracing::warn!("the labels of workloads do not select their pods: {error}");
-    }
     let mut state = cluster.subscribe();
     if state.borrow().pods().next().is_none() {
         report(&no_pods(choice.node.as_deref().unwrap_or_default()));

@@ -312,7 +312,7 @@ impl RunLog {
                 return Err(Interruption::End(ResponseEnd::Abandoned));
             }
             Verdict::DeliverAfterGap => {
-                self.add_rotation(after, Some(time));
+                self.add_rotation(GapCause::LostPosition, after, Some(time));
                 self.deliver(line, time);
             }
             Verdict::Deliver => self.deliver(line, time),
@@ -337,7 +337,7 @@ impl RunLog {
 
     fn deliver(&mut self, line: &[u8], time: Nanos) {
         if let Some(from) = self.unwatched_from.take().filter(|from| time - from > FIRST_LINE_DELAY) {
-            self.add_rotation(Some(from), Some(time));
+            self.add_rotation(GapCause::SuspectedRotation, Some(from), Some(time));
         }
         self.reach = Reach::Behind;
 
@@ -348,11 +348,10 @@ impl RunLog {
         self.frames.push(b'\n');
     }
 
-    fn add_rotation(&mut self, after: Option<Nanos>, before: Option<Nanos>) {
+    fn add_rotation(&mut self, suspicion: GapCause, after: Option<Nanos>, before: Option<Nanos>) {
         let after = after.max(self.since);
         let is_lost = |time| Some(time) > after && before.is_some_and(|before| time + DISORDER < before);
-        let cause =
-            if self.unread.is_some_and(is_lost) { GapCause::Rotation } else { GapCause::SuspectedRotation };
+        let cause = if self.unread.is_some_and(is_lost) { GapCause::Rotation } else { suspicion };
         self.gaps.push(Gap { cause, after, before });
     }
 
@@ -367,9 +366,9 @@ impl RunLog {
             (ResponseEnd::Clean, None) if !follows => {
                 self.empty_until = Some(began);
                 if self.cursor.finish(&scan) {
-                    self.add_rotation(self.cursor.latest, None);
+                    self.add_rotation(GapCause::LostPosition, self.cursor.latest, None);
                 } else if let Some(from) = self.unwatched_from.take_if(|_| status.has_ended) {
-                    self.add_rotation(Some(from), None);
+                    self.add_rotation(GapCause::SuspectedRotation, Some(from), None);
                 }
             }
             // A response that is cut at once may not have reached the log's first line.

@@ -130,7 +130,7 @@ subjects: [ { kind: ServiceAccount, name: {{ include "mcpp.serviceAccountName" $
   {{- if not (kindIs "slice" .) }}{{ fail "env is not a list; write [ { name: NAME, value: TEXT } ]" }}{{ end }}
   {{- range . }}
     {{- $names = append $names .name }}
-    {{- $_ := set $byName .name . }}
+    {{- $_ := merge (omit . "value") (include "mcpp.mergeStrings" (list (pick . "value")) | fromJson) | set $byName .name }}
   {{- end }}
 {{- end }}
 {{- range uniq $names }}
@@ -159,6 +159,16 @@ spec:
   priorityClassName: {{ quote $own.priorityClassName }}
   {{- else if and $isAgent $own.priority }}
   priorityClassName: {{ include "mcpp.qualifiedName" . }}
+  {{- end }}
+  {{- if and $isAgent (not $own.affinity) }}
+  # Virtual nodes have no log files, and a pod that waits for one would hold up each update.
+  affinity:
+    nodeAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+        nodeSelectorTerms:
+          - matchExpressions:
+              - { key: eks.amazonaws.com/compute-type, operator: NotIn, values: [fargate] }
+              - { key: type, operator: NotIn, values: [virtual-kubelet] }
   {{- end }}
   {{- range $key, $value := pick $own "affinity" "topologySpreadConstraints" "initContainers" "dnsConfig" "hostAliases" }}
   {{- if $value }}
@@ -198,7 +208,7 @@ spec:
       resources: {{ pick ($own.resources | default dict) "requests" "limits" "claims" | toJson }}
       {{- $restricted := dict
         "capabilities" (dict "drop" (list "ALL"))
-        "allowPrivilegeEscalation" false
+        "allowPrivilegeEscalation" (dig "privileged" false ($own.securityContext | default dict))
         "readOnlyRootFilesystem" true
         "seccompProfile" (dict "type" "RuntimeDefault") }}
       securityContext: {{ $own.securityContext | default dict | mergeOverwrite $restricted | toJson }}

@@ -22,7 +22,8 @@ fn cluster() -> Host {
         forwarder(ForwarderId::Agent("node-1".into()), "agent"),
         forwarder(ForwarderId::Aggregator("count-0".into()), "count-0"),
     ];
-    host.seen.forwarders = ForwarderPoll::Listed { expects_agents: true, forwarders };
+    host.seen.forwarders =
+        ForwarderPoll::Listed { exempt_nodes: vec!["fargate-*".parse().unwrap()], forwarders };
     assert_eq!(host.wait(5), "");
     host
 }
@@ -91,11 +92,24 @@ fn an_agent_in_a_crash_loop_pages_once_also_across_a_restart_of_the_monitor() {
 fn only_a_node_with_a_selected_pod_needs_an_agent() {
     let mut host = cluster();
     host.forwarders().remove(0);
-    assert_eq!(host.wait(3), "mcpp_blind");
-    assert_eq!(host.last("summary"), "mcpp: the agent on node-1 does not forward its logs");
+    let mut wait_on = |node: &str, minutes| {
+        host.container().deployment.labels.last_mut().unwrap().1 = node.to_owned();
+        host.wait(minutes)
+    };
 
-    host.seen.engines[0].statuses.clear();
-    assert_eq!(host.wait(1), "");
+    assert_eq!(wait_on("fargate-1", 5), "");
+    // Each pod on this node is too short to fire by itself.
+    assert_eq!([wait_on("node-1", 1), wait_on("fargate-1", 5), wait_on("node-1", 1)], ["", "", "mcpp_blind"]);
+    assert_eq!([wait_on("fargate-1", 14), wait_on("fargate-1", 2)], ["mcpp_blind", ""]);
+    assert_eq!(host.last("summary"), "mcpp: the agent on node-1 does not forward its logs");
+}
+
+#[test]
+fn without_aggregators_the_sink_of_an_agent_gets_the_time_of_any_sink() {
+    let mut host = cluster();
+    host.forwarders().pop();
+    host.answer(0, json!({ "reasons": [{ "sink": "out", "reason": "503" }] }));
+    assert_eq!([host.wait(15), host.wait(1)], ["", "mcpp_blind"]);
 }
 
 #[test]

@@ -277,6 +277,9 @@ fn each_line_appears_once_or_lies_in_a_gap_that_is_certain_only_after_a_loss() {
         }
     }
 
-    assert_eq!(causes, [GapCause::Rotation, GapCause::Removal, GapCause::SuspectedRotation].into());
+    assert_eq!(
+        causes,
+        [GapCause::Rotation, GapCause::Removal, GapCause::SuspectedRotation, GapCause::LostPosition].into()
+    );
     assert!(whole_runs > 1000, "only {whole_runs} runs have no gap");
 }
