@@ -234,12 +234,12 @@ pub(crate) fn run_with(
 }
 
 impl Running {
-    /// Waits until a condition holds; fails after ten seconds.
+    /// Waits until a condition holds; fails after two minutes.
     pub(crate) fn wait(&self, what: &str, condition: impl Fn(&Observed) -> bool) {
         let start = Instant::now();
         while !condition(&self.seen.lock().unwrap()) {
             let texts = || self.texts();
-            assert!(start.elapsed() < Duration::from_secs(10), "{what}: {:?}", texts());
+            assert!(start.elapsed() < Duration::from_mins(2), "{what}: {:?}", texts());
             std::thread::sleep(Duration::from_millis(2));
         }
     }

@@ -100,7 +100,9 @@ fn run(acts: &[Action]) {
                 let first = if seen.initial.is_empty() { seen.history.first() } else { Some(&seen.initial) };
                 // So does a copy of a file that has no saved position.
                 let back = if copied { 0 } else { *back };
-                let saved = seen.history.iter().rev().nth(back).or(first).cloned().unwrap_or_default();
+                // A checkpoint keeps the positions of the partitions that have sent nothing.
+                let mut saved = seen.initial.clone();
+                saved.extend(seen.history.iter().rev().nth(back).or(first).cloned().unwrap_or_default());
                 all.extend(seen.records);
                 running = begin(saved);
             }
