@@ -28,7 +28,7 @@ fn file(home: &Path, time: i64) -> PathBuf {
     home.join("trends").join(format!("{}.ndjson", &format_time(time)[..13]))
 }
 
-/// Whether [`file`] gives such a name.
+/// Whether [`file()`] gives such a name.
 fn is_own(path: &Path) -> bool {
     let hour = path.file_name().and_then(|name| name.to_str()?.strip_suffix(".ndjson"));
     hour.is_some_and(|hour| hour.len() == 13 && parse_time(&format!("{hour}:00:00Z")).is_some())

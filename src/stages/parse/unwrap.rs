@@ -2,7 +2,7 @@
 //!
 //! * [`sample`] decides from the first records of each origin where the line and its time are.
 //! * [`split`] narrows the rows to their lines, which `parse` then joins and parses like a bare log.
-//! * [`merge`] parses each envelope as it would be without unwrapping, and adds the line's level, time and fields. A
+//! * [`mod@merge`] parses each envelope as it would be without unwrapping, and adds the line's level, time and fields. A
 //!   record therefore loses nothing, and `extract` reads the line through [`Batch::with_inner_lines`].
 //!
 //! Tables and documents with a list of records are converted to lines before, by `input/exports.rs`.
