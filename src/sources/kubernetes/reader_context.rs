@@ -121,7 +121,8 @@ impl ReaderContext {
 
     /// Reports lines of a pod that are lost.
     pub(super) fn report_gap(&self, cause: GapCause, run: &RunName, origin: &SharedOrigin, text: &str) {
-        let (name, progress) = (run.shown(), self.sender.progress());
+        let name = run.shown();
+        let progress = self.sender.progress();
         let text = format!("gap in the log of {name}: {text}");
         report_gap(
             progress,
