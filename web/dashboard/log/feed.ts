@@ -12,7 +12,8 @@ import type { Coverage, Line, Lines, Skipped, Time } from "../protocol";
 import type { Period } from "../requests";
 import { type Subscriber, subscribe } from "../stream";
 import { resolve } from "../view";
-import { compare, cursorOf, type End, type Entry, isLine, type Marker, RecentIds, Ring } from "./ring";
+import { RecentIds } from "./recent";
+import { compare, cursorOf, type End, type Entry, isLine, type Marker, Ring } from "./ring";
 
 const PAGE_LINES = 1000;
 /** A line may reach mcpp this long after its time, so a reconnect reads this far back. */
@@ -41,6 +42,24 @@ let markers = 0;
 /** The marker is at the end of its period, next to the lines that follow. */
 function missing(marker: Marker["marker"], text: string, since: Time, until: Time): Marker {
   return { marker, id: `!${markers++}`, time: until, text, missing: { since, until } };
+}
+
+/** The first value that had this key. */
+function intern<T>(values: Map<string, T>, key: string, value: T): T {
+  if (!values.has(key)) values.set(key, value);
+  return values.get(key) as T;
+}
+
+/** Makes equal values of the lines one object. The pauses of garbage collection grow with the objects in the ring. */
+function shareValues(lines: Line[]): void {
+  const names = new Map<string, string>();
+  const marks = new Map<string, Line["marks"]>();
+
+  for (const line of lines) {
+    line.server = intern(names, line.server, line.server);
+    line.container &&= intern(names, line.container, line.container);
+    line.marks &&= intern(marks, JSON.stringify(line.marks), line.marks);
+  }
 }
 
 export class Feed implements Subscriber {
@@ -105,6 +124,7 @@ export class Feed implements Subscriber {
 
   onLines(lines: Line[]): void {
     const fresh = this.count(lines);
+    shareValues(fresh);
     this.append(fresh, fresh.length);
   }
 

@@ -87,19 +87,3 @@ export class Ring {
     return this.remove(end === "older" ? 0 : entries.length - count, count);
   }
 }
-
-/** Remembers at least the latest `capacity` ids, and at most twice as many. */
-export class RecentIds {
-  private current = new Set<string>();
-  private previous = new Set<string>();
-
-  constructor(private readonly capacity: number) {}
-
-  /** Returns whether the id is new. */
-  add(id: string): boolean {
-    if (this.current.has(id) || this.previous.has(id)) return false;
-    if (this.current.size >= this.capacity) [this.previous, this.current] = [this.current, new Set()];
-    this.current.add(id);
-    return true;
-  }
-}

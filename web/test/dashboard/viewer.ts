@@ -6,6 +6,7 @@ import { resolve } from "node:path";
 import { after, test } from "node:test";
 import { stripVTControlCharacters } from "node:util";
 import type { Page, Route } from "playwright-core";
+import { RecentIds } from "../../dashboard/log/recent";
 import type { Lines } from "../../dashboard/protocol";
 import { across, assertAccessible, launch, texts, type } from "../chromium";
 import { linkTo, loaded, shows, visit } from "./page";
@@ -234,4 +235,19 @@ test("an export's tools and errors lead to their lines, on screens that are acce
   await visit(browser, linkTo(await serve(resolve("../fixtures/incident.ndjson.gz"))), walk, {
     viewport: { width: 400, height: 900 },
   });
+});
+
+test("an id is known while it is recent, and new otherwise", () => {
+  const words = ["00000000", "00000001", "80000000", "ffffffff"];
+  for (const capacity of [1, 7, 50]) {
+    const ids = new RecentIds(capacity);
+    const added: string[] = [];
+
+    for (let round = 0; round < 5000; round++) {
+      const id = words.map(() => words[random(words.length)]).join("");
+      const isNew = ids.add(id);
+      assert.equal(added.slice(isNew ? -capacity : -2 * capacity).includes(id), !isNew, id);
+      if (isNew) added.push(id);
+    }
+  }
 });
