@@ -272,7 +272,8 @@ impl AlertsReader<'_> {
         derived: &[CustomMetric],
         scope: &[&str],
     ) -> AlertsConfig {
-        let mut config = AlertsConfig::default();
+        let forwarders = ForwarderSettings::default().completed(self.variables);
+        let mut config = AlertsConfig { forwarders, ..AlertsConfig::default() };
         documents.sort_by_cached_key(|document| !document.is_notify_settings());
         let (mut rules, mut group_step, mut has_step) = (Vec::new(), config.step, false);
         let mut notifications = Vec::new();
@@ -386,7 +387,12 @@ impl AlertsReader<'_> {
         };
         config.defaults = given.defaults.unwrap_or(config.defaults);
         if let Some((node, named)) = root.get("forwarders").zip(given.forwarders.take()) {
-            if named.agents.is_none() && named.aggregators.is_none() {
+            if let Some(error) = named.exempt_nodes.iter().find_map(|glob| glob::Pattern::new(glob).err()) {
+                self.diags.error(node.range.clone(), "invalid glob in `exempt_nodes`", error.msg, None);
+            }
+
+            config.forwarders = named.completed(self.variables);
+            if config.forwarders.is_none() {
                 let help = Some("add `agents` or `aggregators`".into());
                 self.diags.error(
                     node.range.clone(),
@@ -395,10 +401,6 @@ impl AlertsReader<'_> {
                     help,
                 );
             }
-            if let Some(error) = named.exempt_nodes.iter().find_map(|glob| glob::Pattern::new(glob).err()) {
-                self.diags.error(node.range.clone(), "invalid glob in `exempt_nodes`", error.msg, None);
-            }
-            config.forwarders = Some(named);
         }
         config.host = given.host.take().or(config.host.take());
         config.actions = given.actions.or(config.actions);

@@ -8,6 +8,7 @@ use serde::Deserialize;
 
 use super::notify::NotifySettings;
 use crate::config::Interval;
+use crate::config::expand::VariableLookup;
 use crate::config::toggle::Toggle;
 use crate::config::web::WebSettings;
 use crate::health::thresholds::{
@@ -46,24 +47,45 @@ pub struct AlertsSettings {
 
 /// The workloads that run mcpp in the monitored cluster.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, default)]
 pub struct ForwarderSettings {
-    /// Their namespace.
-    pub namespace: String,
-    /// The name of the agents' DaemonSet.
+    /// Their namespace. Defaults to `MCPP_FORWARDERS_NAMESPACE`.
+    pub namespace: Option<String>,
+    /// The name of the agents' DaemonSet. Defaults to `MCPP_FORWARDERS_AGENTS`.
     pub agents: Option<String>,
     /// Names or globs of the nodes that need no agent.
-    #[serde(default)]
     pub exempt_nodes: Vec<String>,
-    /// The name of the aggregators' workload.
+    /// The name of the aggregators' workload. Defaults to `MCPP_FORWARDERS_AGGREGATORS`.
     pub aggregators: Option<String>,
     /// The port of their API.
-    #[serde(default = "api_port")]
     pub port: u16,
 }
 
-fn api_port() -> u16 {
-    9600
+impl Default for ForwarderSettings {
+    fn default() -> Self {
+        ForwarderSettings {
+            namespace: None,
+            agents: None,
+            exempt_nodes: Vec::new(),
+            aggregators: None,
+            port: 9600,
+        }
+    }
+}
+
+impl ForwarderSettings {
+    /// Takes the missing names from their variables. `None` if that leaves no workload.
+    pub fn completed(self, variables: VariableLookup<'_>) -> Option<ForwarderSettings> {
+        let variable = |name| variables(name).filter(|value| !value.is_empty());
+        let all = ForwarderSettings {
+            namespace: self.namespace.or_else(|| variable("MCPP_FORWARDERS_NAMESPACE")),
+            agents: self.agents.or_else(|| variable("MCPP_FORWARDERS_AGENTS")),
+            aggregators: self.aggregators.or_else(|| variable("MCPP_FORWARDERS_AGGREGATORS")),
+            ..self
+        };
+
+        (all.agents.is_some() || all.aggregators.is_some()).then_some(all)
+    }
 }
 
 /// A number of seconds, or a duration with a unit.

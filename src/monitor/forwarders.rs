@@ -37,7 +37,7 @@ impl ForwarderPoller {
     /// `monitored` is the cluster of the servers.
     pub fn new(settings: ForwarderSettings, monitored: &ClusterChoice) -> ForwarderPoller {
         let choice = ClusterChoice {
-            namespaces: vec![settings.namespace.clone()],
+            namespaces: Vec::from_iter(settings.namespace.clone()),
             container: None,
             only_pods: true,
             ..monitored.clone()

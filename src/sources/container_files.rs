@@ -400,7 +400,10 @@ impl PathsProvider for ContainerLogs {
             }
             let failure = failure.filter(|_| !self.undecided.is_empty());
             pods.health.set_failure(failure.map(|why| {
-                format!("{} wait for the API server: {why}", count(self.undecided.len() as u64, "log"))
+                format!(
+                    "cannot select {} without the API server: {why}",
+                    count(self.undecided.len() as u64, "log")
+                )
             }));
         }
         if self.runs.len() > 2 * paths.len() + MAX_GONE_CONTAINERS {

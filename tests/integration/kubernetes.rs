@@ -986,7 +986,12 @@ fn an_agent_follows_labels_and_its_monitor_notices_its_end() {
     let port = scrape::port();
     let start = |name: &str, pipeline: Value| {
         write_file(cluster.dir.path(), name, pipeline.to_string());
-        cluster.mcpp(&format!("run {name} --data-dir {name}.data")).env("NODE_NAME", "node-1").start()
+        cluster
+            .mcpp(&format!("run {name} --data-dir {name}.data"))
+            .env("NODE_NAME", "node-1")
+            .env("MCPP_FORWARDERS_NAMESPACE", "overridden")
+            .env("MCPP_FORWARDERS_AGENTS", "agent")
+            .start()
     };
     let agent = start(
         "agent.yaml",
@@ -1027,7 +1032,7 @@ fn an_agent_follows_labels_and_its_monitor_notices_its_end() {
             "alerts": {
                 "evaluation_interval": "1s",
                 "defaults": { "mcpp_blind": { "engine_for": "1s" } },
-                "forwarders": { "namespace": "more", "agents": "agent", "port": port },
+                "forwarders": { "namespace": "more", "port": port },
             },
         }),
     );

@@ -78,6 +78,13 @@ class ChartTemplates(Case):
                 self.assertEqual(*(one[f"StatefulSet/one-{part}"]["spec"] | {"template": None} for one in (old, new)))
                 self.assertEqual(*(self.pipeline(one, part)["sources"]["agents"]["kafka"] for one in (old, new)))
 
+    def test_released_values_add_no_key_that_a_pinned_image_would_refuse(self) -> None:
+        for alerts in ({}, {"defaults": {"silent": False}}, {"slack": {"webhook_url": "${HOOK}"}}):
+            old = self.render(RELEASED_CHART, kafka=KAFKA, monitor={"alerts": alerts})
+            new = self.render(kafka=KAFKA, monitor={"alerts": alerts})
+            self.assertEqual(self.pipeline(new, "monitor")["alerts"], self.pipeline(old, "monitor")["alerts"])
+            self.assertIn({"name": "MCPP_FORWARDERS_AGENTS", "value": "one-agent"}, pod(new, "monitor")["spec"]["containers"][0]["env"])
+
     def test_the_first_name_decides_the_groups(self) -> None:
         for read_as, suffix in (([], ".east"), (["unnamed", "west"], ""), (["west"], ".west")):
             objects = self.render(clusterName="east", kafka=KAFKA | {"readAs": read_as})
@@ -147,7 +154,7 @@ class ChartTemplates(Case):
             container = spec["containers"][0]
             self.assertEqual(spec, spec | verbatim)
             self.assertEqual(spec["containers"][1:], [{"name": "second"}])
-            self.assertEqual([one["value"] for one in container["env"][3:]], [part, "1", "1"])
+            self.assertEqual([one["value"] for one in container["env"][-3:]], [part, "1", "1"])
             self.assertEqual([one["secretRef"]["name"] for one in container["envFrom"]], ["keys", "all", part])
             for items in (spec["volumes"], container["volumeMounts"]):
                 self.assertEqual([one["name"] for one in items[-2:]], ["all", part])

@@ -124,6 +124,11 @@ subjects: [ { kind: ServiceAccount, name: {{ include "mcpp.serviceAccountName" $
   (dict "name" "MCPP_API" "value" "[::]:9600")
   (dict "name" "NODE_NAME" "valueFrom" (dict "fieldRef" (dict "fieldPath" "spec.nodeName")))
   (dict "name" "POD_NAME" "valueFrom" (dict "fieldRef" (dict "fieldPath" "metadata.name"))) }}
+{{- with and (eq .part "monitor") (include "mcpp.forwarders" .root) }}
+  {{- range $key, $value := fromJson . }}
+    {{- $builtIn = dict "name" (upper $key | print "MCPP_FORWARDERS_") "value" $value | append $builtIn }}
+  {{- end }}
+{{- end }}
 {{- $names := list }}
 {{- $byName := dict }}
 {{- range list $builtIn .root.Values.env (get .root.Values .part).env | compact }}

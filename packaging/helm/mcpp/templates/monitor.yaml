@@ -1,4 +1,4 @@
-{{/* The setting `forwarders` of the monitor's alerts, or nothing. */}}
+{{/* The names that the monitor watches, or nothing. They become variables, because a pinned older image would refuse a new key. */}}
 {{- define "mcpp.forwarders" -}}
 {{- $names := dict }}
 {{- if .Values.agent.enabled }}
@@ -49,7 +49,6 @@ stages:
 {{- end }}
 {{- /* Any other value names files, which have their own settings. */}}
 {{- if kindIs "map" $alerts }}
-  {{- with include "mcpp.forwarders" . }}{{ $alerts = merge $alerts (dict "forwarders" (fromJson .)) }}{{ end }}
   {{- with .Values.clusterName }}{{ $alerts = merge $alerts (dict "host" (toString .)) }}{{ end }}
 {{- end }}
 alerts: {{- $alerts | default true | toYaml | nindent 2 }}
