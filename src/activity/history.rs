@@ -199,6 +199,8 @@ pub struct Outage {
     pub milder_share: Option<f64>,
     /// Whether it follows an outage that had only paused, because the calls had.
     pub is_relapse: bool,
+    /// The share of failures before it, at least the tolerated one, if the tool kept failing after its last outage expired.
+    pub steady_share: Option<f64>,
 }
 
 /// The newest container of a service.

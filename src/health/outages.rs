@@ -5,7 +5,7 @@
 //! * It ends when the calls since some moment fail at most half as often as is tolerated, and chance cannot explain the
 //!   improvement. A steady share near the threshold is therefore one outage, and a repair shows after a few calls.
 //! * It expires after one window without a failure, because a log may show no successes. If it then returns, the calls
-//!   come in sessions, and only a much longer pause ends it.
+//!   come in sessions or the pause was chance, and only a much longer pause ends it.
 //! * When the share of failures doubles, a new outage replaces the old one, so that a lasting problem hides no worse one.
 
 use std::collections::BTreeSet;
@@ -104,9 +104,22 @@ impl TrackedWindow<'_> {
         } else {
             streak.filter(|(_, own)| self.exceeds(*own, tolerated) && is_unlike(*own, tolerated))
         };
+
+        let outage = self.new_outage(onset?);
+        let Some(expired) = previous.filter(|one| !one.is_over && recent.calls > 0) else {
+            return Some(outage);
+        };
+
         let is_near = self.end - after < nanos(self.limits.within.0).saturating_mul(MAX_PAUSE_WINDOWS);
-        let is_relapse = is_near && recent.calls > 0 && previous.is_some_and(|one| !one.is_over);
-        Some(Outage { is_relapse, ..self.new_outage(onset?) })
+        let steady_share = self.steady_share(outage.start - expired.calm);
+        Some(Outage { is_relapse: is_near || steady_share.is_some(), steady_share, ..outage })
+    }
+
+    /// The share that a repair must improve on, if the calls between two outages kept failing.
+    fn steady_share(&self, between: Tally) -> Option<f64> {
+        let tolerated = self.limits.percent / 100.0;
+        let was_repaired = between.share() <= tolerated / 2.0 && is_unlike(between, tolerated);
+        (self.exceeds(between, 0.0) && !was_repaired).then(|| between.share().max(tolerated))
     }
 
     /// Returns the time and the calls since more than `share` began to fail, all recent calls, and whether chance cannot
@@ -167,7 +180,7 @@ impl TrackedWindow<'_> {
             return;
         }
         // The return to a milder outage is no repair.
-        let usual = outage.milder_share.unwrap_or(usual);
+        let usual = outage.milder_share.or(outage.steady_share).unwrap_or(usual);
         outage.is_over = after.calls() >= limits.failures.cast_signed()
             && self.end - outage.calm_since >= within / 15
             && after.share() < usual

@@ -95,6 +95,23 @@ fn a_day_at_a_steady_share_of_failures_pages_at_most_twice() {
 }
 
 #[test]
+fn a_late_return_outlasts_pauses_unless_the_tool_was_repaired() {
+    for (failure_every, expected) in [(7, 2), (40, 3)] {
+        let error = |time| match time / MINUTE {
+            0..6 | 400..406 | 440..446 => Some("down"),
+            minute @ 30..380 => (minute % failure_every == 0).then_some("down"),
+            _ => None,
+        };
+        let all = calls(MINUTE, 446 * MINUTE, error);
+        let in_sessions = all.filter(|(time, _)| !matches!((time - START) / MINUTE, 6..30 | 406..440));
+
+        let changes = timeline(in_sessions, 8 * HOUR);
+        let pages = changes.iter().filter(|(_, change)| *change != "ends").count();
+        assert_eq!(pages, expected, "{changes:?}");
+    }
+}
+
+#[test]
 fn a_repair_shows_within_two_minutes_and_a_second_outage_is_its_own() {
     let error = |time| matches!(time / MINUTE, 20..35 | 45..55).then_some("API 403");
     let changes = timeline(calls(2 * SECOND, HOUR, error), HOUR);
