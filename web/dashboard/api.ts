@@ -1,9 +1,22 @@
 // Requests to mcpp. Their paths are relative, so the page works under any base path.
 
 import { zone } from "../shared/zone";
+import { sleep } from "./clock";
 import type { Problem } from "./protocol";
 
 export type Query = Record<string, string | string[] | number | boolean | undefined>;
+
+interface RequestOptions extends RequestInit {
+  /** Whether mcpp may receive it twice. By default a read may, and a change may not. */
+  isRepeatable?: boolean;
+}
+
+const RETRY_DELAYS_MS = [100, 400];
+const UNREACHABLE: Problem = { error: "cannot reach mcpp", help: "check that it runs, and your connection to it" };
+const UNANSWERED: Problem = {
+  error: "mcpp has not answered, but may have made the change",
+  help: "check the server's state before you try again",
+};
 
 /** A failed request. Its status is 0 without a response. */
 export class ApiError extends Error {
@@ -16,6 +29,8 @@ export class ApiError extends Error {
 }
 
 export const hasStatus = (error: unknown, status: number) => error instanceof ApiError && error.status === status;
+/** Whether the same request would fail again. */
+export const isRefusal = (error: unknown) => [400, 401, 403, 405, 413].some((status) => hasStatus(error, status));
 export const problemOf = (error: unknown): Problem =>
   error instanceof ApiError ? error.problem : { error: String(error) };
 export const serverPath = (key: string) => `servers/${encodeURIComponent(key)}`;
@@ -47,11 +62,22 @@ export function address(path: string, query: Query): string {
   return `${location.origin}${location.pathname.replace(/\/([^/]*\.html)?$/, "")}/api/${path}${text && `?${text}`}`;
 }
 
+/** Chromium drops its pending requests when the machine's addresses change, as they do when a container starts. */
+async function fetchWithRetries(url: string, { isRepeatable = true, ...init }: RequestOptions): Promise<Response> {
+  const delays = isRepeatable ? [...RETRY_DELAYS_MS] : [];
+  for (;;) {
+    const response = await fetch(url, { cache: "no-store", redirect: "manual", ...init }).catch(() => undefined);
+    if (response) return response;
+
+    const delay = delays.shift();
+    if (delay === undefined || init.signal?.aborted) throw new ApiError(0, isRepeatable ? UNREACHABLE : UNANSWERED);
+    await sleep(delay);
+  }
+}
+
 /** Returns a successful response. A missing session also raises the window's event `unauthorized`. */
-export async function request(path: string, query: Query, init: RequestInit): Promise<Response> {
-  const response = await fetch(address(path, query), { cache: "no-store", redirect: "manual", ...init }).catch(() => {
-    throw new ApiError(0, { error: "cannot reach mcpp", help: "check that it runs, and your connection to it" });
-  });
+export async function request(path: string, query: Query, options: RequestOptions): Promise<Response> {
+  const response = await fetchWithRetries(address(path, query), options);
   const { ok, status, headers } = response;
   if (ok && !headers.get("content-type")?.includes("html")) return response;
 
@@ -71,5 +97,15 @@ export async function get<T>(path: string, query: Query, signal: AbortSignal): P
   return body;
 }
 
-export const send = (method: "POST" | "DELETE", path: string, body: object = {}) =>
-  request(path, {}, { method, headers: { "Content-Type": "application/json" }, body: JSON.stringify(body) });
+export const send = (method: "POST" | "DELETE", path: string, body: object = {}, options: RequestOptions = {}) =>
+  request(
+    path,
+    {},
+    {
+      method,
+      headers: { "Content-Type": "application/json" },
+      body: JSON.stringify(body),
+      isRepeatable: false,
+      ...options,
+    },
+  );

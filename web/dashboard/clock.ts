@@ -52,3 +52,5 @@ export function findingText(text: string): string {
   });
   return withLocalTimes(inUtc);
 }
+
+export const sleep = (ms: number) => new Promise<void>((resolve) => setTimeout(resolve, ms));

@@ -2,7 +2,7 @@
 
 import { button, byId, el, fill } from "../shared/dom";
 import { setZone } from "../shared/zone";
-import { get, hasStatus, problemOf, send, setProxyUser } from "./api";
+import { get, hasStatus, isRefusal, problemOf, send, setProxyUser } from "./api";
 import { stopClock } from "./clock";
 import { showFiles } from "./files";
 import { showFilters } from "./filters";
@@ -21,6 +21,8 @@ import { toast } from "./widgets";
 const SCREENS = { overview: showOverview, server: showServer, logs: showLogs };
 const tokenInput = byId<HTMLInputElement>("token");
 let session: Session | undefined;
+/** A token that has left the URL, and that mcpp has not judged yet. */
+let pendingToken: string | undefined;
 let visit = new AbortController();
 /** The screen, with its server if it is about one. */
 let place = "";
@@ -51,19 +53,36 @@ function showLogin(): void {
   tokenInput.focus();
 }
 
-async function signIn(token: string): Promise<void> {
+/** Throws if mcpp has neither accepted nor refused the token, which then stays pending. */
+async function signIn(token: string, signal: AbortSignal): Promise<void> {
   fill("login-error");
   try {
-    await send("POST", "login", { token });
+    await send("POST", "login", { token }, { signal, isRepeatable: true });
     tokenInput.value = "";
   } catch (error) {
+    if (!isRefusal(error)) throw error;
     const problem = problemOf(error);
     fill("login-error", problem.error, problem.help && `; ${problem.help}`);
   }
+
+  signal.throwIfAborted();
+  pendingToken = undefined;
+}
+
+async function startSession(signal: AbortSignal): Promise<Session> {
+  const token = pendingToken;
+  if (token) await signIn(token, signal);
+
+  return get<Session>("session", {}, signal).catch((error) => {
+    if (token && hasStatus(error, 401) && !byId("login-error").textContent) {
+      fill("login-error", "the browser did not keep the session; allow cookies for this page");
+    }
+    throw error;
+  });
 }
 
 const signOut = () =>
-  send("POST", "logout").then(
+  send("POST", "logout", {}, { isRepeatable: true }).then(
     () => location.reload(),
     (error) => toast(problemOf(error).error),
   );
@@ -105,14 +124,16 @@ async function route(token = takeToken()): Promise<void> {
   visit.abort();
   visit = new AbortController();
   const { signal } = visit;
-  if (token) await signIn(token);
-  if (session) return showScreen(session, signal);
+  pendingToken = token ?? pendingToken;
+  if (session && !pendingToken) return showScreen(session, signal);
+
+  // The stream of an expired session must not interrupt the sign-in.
+  enableStream(false);
+  session = undefined;
+  fill("start-status");
   poll(byId("start-status"), signal, async () => {
-    session = await get<Session>("session", {}, signal).catch((error) => {
+    session = await startSession(signal).catch((error) => {
       if (!signal.aborted) reveal("start");
-      if (token && hasStatus(error, 401) && !byId("login-error").textContent) {
-        fill("login-error", "the browser did not keep the session; allow cookies for this page");
-      }
       throw error;
     });
     reveal("start");

@@ -4,8 +4,6 @@ import { problemBox } from "./widgets";
 
 export const RETRY_MS = 10_000;
 
-export const sleep = (ms: number) => new Promise<void>((resolve) => setTimeout(resolve, ms));
-
 /** Runs `task` again after the milliseconds that it returns, if any. A failure appears in `status`, and is retried. */
 export function poll(status: HTMLElement, signal: AbortSignal, task: () => Promise<number | undefined>): void {
   let timer: number | undefined;

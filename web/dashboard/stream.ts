@@ -1,9 +1,9 @@
 // The tab's one event stream. It closes while the tab is hidden, because browsers allow six HTTP/1 connections.
 
 import { ApiError, type Query, request } from "./api";
+import { sleep } from "./clock";
 import { STALE_MS, showConnected, showFailure, watchForStaleness } from "./connection";
 import { applyFleetEvent } from "./fleet";
-import { sleep } from "./polling";
 import type { FleetEvent, Line, Skipped, Time } from "./protocol";
 
 export interface Subscriber {

@@ -3,8 +3,8 @@
 import { button, el } from "../../shared/dom";
 import * as format from "../../shared/format";
 import { get, problemOf, type Query } from "../api";
+import { sleep } from "../clock";
 import { nameOf, serverOf } from "../fleet";
-import { sleep } from "../polling";
 import type { FieldNode, FullRecord, Line } from "../protocol";
 import { href } from "../view";
 import { copy, link, loading, NO_HISTORY, problemBox, prose, withAttributes } from "../widgets";

@@ -7,6 +7,22 @@ import { type Dashboard, eventually, TIMEOUT_MS } from "./testbed";
 
 export const linkTo = ({ url, token }: Dashboard, view = "") => `${url}#token=${token}${view && `&${view}`}`;
 
+/** Repeats a navigation that Chromium has dropped, because some container has changed the machine's addresses. */
+export const navigate = <T>(step: () => Promise<T>): Promise<T> =>
+  step().catch((error) =>
+    /ERR_NETWORK_CHANGED|chrome-error:/.test(String(error)) ? navigate(step) : Promise.reject(error),
+  );
+
+/** Confirms the dialog's change. The page never repeats one, so its request bypasses Chromium's network. */
+export async function confirmChange(page: Page): Promise<void> {
+  await page.route(
+    /\/api\/(silences|.*\/(restart|stop))$/,
+    async (route) => route.fulfill({ response: await route.fetch() }),
+    { times: 1 },
+  );
+  await page.press("#confirm", "Enter");
+}
+
 /** Runs `body` on a page that must log no error, and request nothing outside its own path. */
 export async function visit<T>(
   browser: Browser,
@@ -23,7 +39,7 @@ export async function visit<T>(
   context.on("request", (request) => request.url().startsWith(new URL(".", link).href) || faults.push(request.url()));
   try {
     const page = await context.newPage();
-    await page.goto(link);
+    await navigate(() => page.goto(link));
     const result = await body(page);
     assert.deepEqual(faults, []);
     return result;

@@ -8,7 +8,7 @@ import { gzipSync } from "node:zlib";
 import type { Page, Route } from "playwright-core";
 import { launch, text, texts, type } from "../chromium";
 import { CAUSE, FAILING, smallFleet, TRACEBACK } from "./fleet";
-import { linkTo, loaded, shows, visit } from "./page";
+import { confirmChange, linkTo, loaded, navigate, shows, visit } from "./page";
 import { eventually, HEALTHY, IDLE, listen, repeat, Testbed, withTestbed } from "./testbed";
 
 // The tests that change no container share one dashboard.
@@ -33,9 +33,9 @@ function inViewport(page: Page, selector: string, hasText: string) {
 test("the page is one file of under 80 kB gzipped", () =>
   open("", async (page) => {
     const requests: string[] = [];
-    page.on("request", (request) => request.url().includes("/api/") || requests.push(request.url()));
+    page.on("requestfinished", (request) => /\/api\/|^data:/.test(request.url()) || requests.push(request.url()));
     await loaded(page, "#report");
-    const response = (await page.reload()) ?? assert.fail();
+    const response = (await navigate(() => page.reload())) ?? assert.fail();
     await loaded(page, "#report");
     const { length } = gzipSync(await response.body());
     assert.ok(length < 80_000, `${length} bytes`);
@@ -86,7 +86,7 @@ test("a repeated read does not hide that the stream was rejected", () =>
     });
     await page.evaluate(() => document.dispatchEvent(new Event("visibilitychange")));
     await shows(page, "#log-notes", /no stream/);
-    await held[0]?.abort();
+    await held[0]?.fulfill({ status: 503 });
     await shows(page, "#log", /migration/);
     await shows(page, "#log-notes", /no stream/);
   }));
@@ -113,7 +113,7 @@ test("a traceback is folded, and has a context and a link", () =>
     await page.getByRole("link", { name: "Show context" }).click();
     await inViewport(page, "#log .line", "migration 199");
     const other = await page.context().newPage();
-    await other.goto(link);
+    await navigate(() => other.goto(link));
     await inViewport(other, "#log [aria-selected=true]", CAUSE);
     await shows(other, "#record dl", new RegExp(`deployment${db}`));
   }));
@@ -193,7 +193,7 @@ test("restarts and silences need a permission", async () => {
         Stop: /stopped by request/,
       })) {
         await button(page, new RegExp(`^${verb} ${name}(/push)?$`)).press("Enter");
-        await page.press("#confirm", "Enter");
+        await confirmChange(page);
         await page.locator("#dialog").waitFor({ state: "hidden" });
         await shows(page, ":is(#server-title, #findings)", result);
       }
@@ -201,6 +201,22 @@ test("restarts and silences need a permission", async () => {
     assert.equal(await bed.run("docker", "inspect", "--format={{.State.Running}}", name), "false\n");
   });
 });
+
+test("a restart whose answer is lost is not sent again", () =>
+  withTestbed(async (bed) => {
+    const name = await bed.container("git", HEALTHY);
+    await visit(browser, linkTo(await bed.dashboard("--allow=restart"), `view=server&server=${name}`), async (page) => {
+      let sent = 0;
+      await page.route("**/restart", (route) => {
+        sent += 1;
+        return route.abort();
+      });
+      await button(page, `Restart ${name}`).click();
+      await page.click("#confirm");
+      await shows(page, "#dialog", /may have made the change/);
+      assert.equal(sent, 1);
+    });
+  }));
 
 test("each of two failing tools has its own silence", () =>
   withTestbed(async (bed) => {
@@ -213,7 +229,7 @@ test("each of two failing tools has its own silence", () =>
         [/^Unsilence .*push/, /^(Silence\nUnsilence|Unsilence\nSilence)$/],
       ] as const) {
         await button(page, label).click();
-        await page.click("#confirm");
+        await confirmChange(page);
         await shows(page, ".finding:has(pre) button", result);
       }
     });
@@ -249,7 +265,7 @@ test("a notification's link shows the cause", (context) =>
       assert.equal(alerts[0]?.generatorURL, link);
       assert.ok(!message.includes(monitor.token));
       const opened = await page.context().newPage();
-      await opened.goto(link);
+      await navigate(() => opened.goto(link));
       await shows(opened, "#findings", /push fails.*alert firing/);
       await inViewport(opened, "#findings pre", "API 403");
       await inViewport(opened, "#log .line", "API 403");

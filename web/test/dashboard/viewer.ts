@@ -9,7 +9,7 @@ import type { Page, Route } from "playwright-core";
 import { RecentIds } from "../../dashboard/log/recent";
 import type { Lines } from "../../dashboard/protocol";
 import { across, assertAccessible, launch, texts, type } from "../chromium";
-import { linkTo, loaded, shows, visit } from "./page";
+import { linkTo, loaded, navigate, shows, visit } from "./page";
 import { binary, eventually, Testbed } from "./testbed";
 
 const SAMPLES = resolve("../fixtures/samples");
@@ -196,6 +196,39 @@ test("a selection may reach further than the rows that exist", () =>
       .click({ modifiers: ["Shift"] });
     await page.keyboard.press("Control+c");
     await shows(page, "#toast", /^Copied 2,998 records$/);
+  }));
+
+test("a link's token outlasts a sign-in that does not reach mcpp", async () => {
+  for (const fail of [(route: Route) => route.abort(), (route: Route) => route.fulfill({ status: 502 })]) {
+    await visit(browser, dashboard.url, async (page) => {
+      await shows(page, "h1", /^Sign in$/);
+      await page.route("**/api/login", fail);
+      await page.goto(linkTo(dashboard, "view=logs"));
+      await shows(page, "#start-status", /cannot reach mcpp|502/);
+      assert.doesNotMatch(page.url(), /token/);
+
+      await page.unrouteAll();
+      await shows(page, "#log", /rm -rf/);
+    });
+  }
+});
+
+test("the page repeats each read that the browser drops", () =>
+  open("view=logs", async (page) => {
+    await loaded(page, "#log");
+    const dropped = new Set<string>();
+    await page.route("**/api/**", (route) => {
+      const url = route.request().url();
+      if (dropped.delete(url)) return route.continue();
+      dropped.add(url);
+      return route.abort();
+    });
+
+    await navigate(() => page.reload());
+    await page.click("#log .line:has-text('rm -rf')");
+    await shows(page, "#record dl", /admin/);
+    await page.getByRole("button", { name: "Download Text" }).click();
+    await shows(page, "#toast", /download starts/);
   }));
 
 test("every way in which a proxy asks for a sign-in is named", () =>
