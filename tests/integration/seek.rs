@@ -2,7 +2,11 @@
 
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
+use std::time::Duration;
 
+use serde_json::json;
+
+use crate::harness::mock_engine::{MockEngine, Reply};
 use crate::harness::services::{self, Container, Engine};
 use crate::harness::{Mcpp, append, mcpp, test_dir, wait_until, write_file};
 
@@ -204,6 +208,34 @@ fn following_continues_after_the_tail_and_through_a_rotation() {
     let messages = process.stop().assert_stderr_contains(SKIPPING).messages();
     let words: Vec<&str> = messages.iter().filter_map(|message| message.split(' ').next()).collect();
     assert_eq!(words, ["old-8639", "current", "appended", "rotated"]);
+}
+
+#[test]
+fn a_followed_tail_outlasts_the_pauses_of_a_busy_engine() {
+    const HEAD: &str = "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n";
+    let lines = |first: u32, last: u32| {
+        String::from_iter((first..=last).map(|n| format!("2026-01-01T00:00:0{n}.000000001Z INFO n{n}\r\n")))
+    };
+    let listed = json!([{ "Id": "ab", "Names": ["/git"], "State": "running" }]);
+    let details =
+        json!({ "Id": "ab", "Name": "/git", "State": { "Status": "running" }, "Config": { "Tty": true } });
+    let engine = MockEngine::with_containers(listed, move |path| match path.split('?').next()? {
+        "/events" if !path.contains("until") => Some(Reply::Hang(HEAD.into())),
+        "/containers/ab/json" => Some(Reply::Json(200, details.clone())),
+        "/containers/ab/logs" if path.contains("follow=1") => {
+            let parts = vec![HEAD.into(), lines(1, 4).into(), lines(5, 9).into()];
+            Some(Reply::Paced(parts, Duration::from_millis(1500)))
+        }
+        "/containers/ab/logs" => {
+            let first = if path.ends_with("tail=1") { 9 } else { 1 };
+            Some(Reply::Bytes(format!("{HEAD}{}", lines(first, 9)).into()))
+        }
+        _ => None,
+    });
+
+    let process = logs(&["--host", &engine.host(), "git", "--read=api", "--tail=2", "--follow"]).start();
+    wait_until("the last line", || process.stdout_so_far().contains("n9"));
+    assert_eq!(process.stop().messages(), ["n8", "n9"]);
 }
 
 /// Prints 9 MB in 9,000 lines, over several seconds because Podman's API reports whole ones.

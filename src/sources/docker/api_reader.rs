@@ -697,6 +697,12 @@ impl ApiReader {
             (body, attempt.backlog_standby) = both.unzip();
         }
         if let Some(search) = self.tail_search.take() {
+            if attempt.follows {
+                let request = Box::pin(search.backlog_end(&attempt.client, &attempt.path));
+                let Some(end) = self.sender.with_heartbeats(&known, request).await else { return Ok(None) };
+                self.sender.backlog_end = end;
+            }
+
             let opening = Box::pin(search.open(&attempt.client, &attempt.path, attempt.follows));
             let Some(opened) = self.sender.with_heartbeats(&known, opening).await else { return Ok(None) };
             if let Some((end, buffered)) = opened {

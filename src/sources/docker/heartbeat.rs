@@ -6,8 +6,7 @@ use tokio::time::Instant;
 
 use super::position::api_position;
 use super::reader_context::ReaderContext;
-use crate::event::FlushReason;
-use crate::event::unix_now;
+use crate::event::{FlushReason, Nanos, unix_now};
 use crate::input::decode::StreamPositions;
 use crate::input::idle_timer::IdleTimer;
 use crate::input::{PartitionSender, Shutdown};
@@ -15,8 +14,8 @@ use crate::input::{PartitionSender, Shutdown};
 /// Shortened heartbeat delay if there is nothing to read, so that a quiet container does not delay others.
 const FIRST_HEARTBEAT_DELAY: Duration = Duration::from_millis(400);
 
-/// How long other partitions wait for the container engine's first response.
-const FIRST_RESPONSE_GRACE: Duration = Duration::from_secs(5);
+/// How long other partitions wait for the container engine's first response, or for more of a known backlog.
+const BACKLOG_GRACE: Duration = Duration::from_secs(5);
 
 /// A partition sender that sends control messages while idle.
 pub(super) struct HeartbeatSender {
@@ -24,6 +23,8 @@ pub(super) struct HeartbeatSender {
     pub(super) seed: u128,
     /// The container has exited and its log is fully read.
     pub(super) ended: bool,
+    /// The time of the backlog's last record. Before it, silence means a busy engine, and a heartbeat would end a tail.
+    pub(super) backlog_end: Option<Nanos>,
     idle: IdleTimer,
     pub(super) shutdown: Shutdown,
     /// Read to the end without heartbeats: a slow engine still has data to send.
@@ -40,6 +41,7 @@ impl HeartbeatSender {
             inner,
             seed,
             ended: false,
+            backlog_end: None,
             idle,
             shutdown,
             once: shared.once,
@@ -47,7 +49,7 @@ impl HeartbeatSender {
         };
         if !sender.once {
             sender.idle.reset(Instant::now().into_std());
-            sender.idle.reschedule(FIRST_RESPONSE_GRACE);
+            sender.idle.reschedule(BACKLOG_GRACE);
         }
         sender
     }
@@ -81,6 +83,11 @@ impl HeartbeatSender {
         streams: &StreamPositions,
         what: impl Future<Output = T>,
     ) -> Option<T> {
+        self.backlog_end.take_if(|end| self.ended || streams.latest >= *end);
+        if self.backlog_end.is_some() {
+            self.idle.reschedule(BACKLOG_GRACE);
+        }
+
         tokio::pin!(what);
         loop {
             let due = self.idle.due().map(Instant::from_std);
@@ -91,6 +98,9 @@ impl HeartbeatSender {
                 _ = self.shutdown.wait_for(|stop| *stop) => return None,
                 () = tokio::time::sleep_until(due.unwrap_or(far)), if due.is_some() => {
                     let end = self.idle.poll(Instant::now().into_std());
+                    if end == Some(FlushReason::Idle) {
+                        self.backlog_end = None;
+                    }
                     let position = api_position(streams, self.ended);
                     if end.is_some_and(|end| !self.inner.send_marker(unix_now(), position, end)) {
                         return None;

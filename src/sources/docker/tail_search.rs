@@ -18,7 +18,7 @@ use crate::platform::{Client, EngineProduct};
 /// Minimum number of lines in the first trial.
 const FIRST_LINES: u64 = 1024;
 
-/// Time limit while following. It is well below the time after which a silent partition counts as having no backlog.
+/// Time limit of each step while following. Both together are below the time after which a silent partition counts as having no backlog.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Bytes passed to a trial at a time.
@@ -34,6 +34,18 @@ pub(super) struct TailSearch {
 }
 
 impl TailSearch {
+    /// The time of the log's last record, which a followed response does not mark. The present stands in for a late answer.
+    pub(super) async fn backlog_end(&self, client: &Client, log: &str) -> Option<Nanos> {
+        self.limit.tail.as_ref()?;
+
+        let requested_at = unix_now();
+        let last = async {
+            let mut body = request(client, log, 1, false).await?;
+            self.peek(&mut body).await.map(|(time, _)| time)
+        };
+        tokio::time::timeout(FOLLOW_TIMEOUT, last).await.unwrap_or(Some(requested_at))
+    }
+
     /// Opens a response for the end of the log at the request path `log`. Also returns the bytes already read from it.
     pub(super) async fn open(
         &self,

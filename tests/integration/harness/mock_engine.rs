@@ -4,6 +4,7 @@ use std::io::{Read, Write};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 
@@ -15,6 +16,8 @@ pub enum Reply {
     Bytes(Vec<u8>),
     /// Sends these raw bytes, then hangs.
     Hang(Vec<u8>),
+    /// Sends these raw parts with a pause after each, then hangs.
+    Paced(Vec<Vec<u8>>, Duration),
 }
 
 /// A running mock container engine. Its socket is removed on drop.
@@ -125,6 +128,14 @@ fn serve(mut stream: UnixStream, handler: &dyn Fn(&str) -> Reply, requests: &Mut
             }
             Reply::Bytes(bytes) => {
                 drop(stream.write_all(&bytes));
+                return;
+            }
+            Reply::Paced(parts, pause) => {
+                for part in parts {
+                    drop(stream.write_all(&part));
+                    std::thread::sleep(pause);
+                }
+                drop(stream.read(&mut [0]));
                 return;
             }
             Reply::Hang(bytes) => {
