@@ -197,7 +197,7 @@ pub struct Outage {
     pub new_cause_since: Option<Nanos>,
     /// The share of failures in the milder outage that it has replaced.
     pub milder_share: Option<f64>,
-    /// Whether it follows an outage that had only paused, because the calls had.
+    /// Whether it follows an outage that had only paused, with the calls or by chance.
     pub is_relapse: bool,
     /// The share of failures before it, at least the tolerated one, if the tool kept failing after its last outage expired.
     pub steady_share: Option<f64>,
