@@ -29,8 +29,9 @@ export class ApiError extends Error {
 }
 
 export const hasStatus = (error: unknown, status: number) => error instanceof ApiError && error.status === status;
-/** Whether the same request would fail again. */
-export const isRefusal = (error: unknown) => [400, 401, 403, 405, 413].some((status) => hasStatus(error, status));
+/** Whether mcpp itself has refused the request, and not a proxy. */
+export const isRefusal = (error: unknown): error is ApiError =>
+  [400, 401, 403].some((status) => hasStatus(error, status)) && problemOf(error) !== SIGN_IN_EXPIRED;
 export const problemOf = (error: unknown): Problem =>
   error instanceof ApiError ? error.problem : { error: String(error) };
 export const serverPath = (key: string) => `servers/${encodeURIComponent(key)}`;

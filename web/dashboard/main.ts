@@ -2,8 +2,9 @@
 
 import { button, byId, el, fill } from "../shared/dom";
 import { setZone } from "../shared/zone";
-import { get, hasStatus, isRefusal, problemOf, send, setProxyUser } from "./api";
+import { get, isRefusal, problemOf, send, setProxyUser } from "./api";
 import { stopClock } from "./clock";
+import { STALE_MS } from "./connection";
 import { showFiles } from "./files";
 import { showFilters } from "./filters";
 import { isInScope, knownFleet, watchFleet } from "./fleet";
@@ -21,8 +22,6 @@ import { toast } from "./widgets";
 const SCREENS = { overview: showOverview, server: showServer, logs: showLogs };
 const tokenInput = byId<HTMLInputElement>("token");
 let session: Session | undefined;
-/** A token that has left the URL, and that mcpp has not judged yet. */
-let pendingToken: string | undefined;
 let visit = new AbortController();
 /** The screen, with its server if it is about one. */
 let place = "";
@@ -53,32 +52,31 @@ function showLogin(): void {
   tokenInput.focus();
 }
 
-/** Throws if mcpp has neither accepted nor refused the token, which then stays pending. */
-async function signIn(token: string, signal: AbortSignal): Promise<void> {
+/** Returns the failure if mcpp has neither accepted nor refused the token. */
+async function signIn(token: string): Promise<unknown> {
   fill("login-error");
   try {
-    await send("POST", "login", { token }, { signal, isRepeatable: true });
+    await send("POST", "login", { token }, { signal: AbortSignal.timeout(STALE_MS), isRepeatable: true });
     tokenInput.value = "";
   } catch (error) {
-    if (!isRefusal(error)) throw error;
-    const problem = problemOf(error);
-    fill("login-error", problem.error, problem.help && `; ${problem.help}`);
+    if (!isRefusal(error)) return error;
+    fill("login-error", error.message, error.problem.help && `; ${error.problem.help}`);
   }
-
-  signal.throwIfAborted();
-  pendingToken = undefined;
+  return undefined;
 }
 
-async function startSession(signal: AbortSignal): Promise<Session> {
-  const token = pendingToken;
-  if (token) await signIn(token, signal);
-
-  return get<Session>("session", {}, signal).catch((error) => {
-    if (token && hasStatus(error, 401) && !byId("login-error").textContent) {
+/** Returns nothing if the user must enter a token, and throws if mcpp has not decided. */
+async function startSession(token?: string): Promise<Session | undefined> {
+  const failure = token && (await signIn(token));
+  try {
+    return await get<Session>("session", {}, AbortSignal.timeout(STALE_MS));
+  } catch (error) {
+    if (failure || !isRefusal(error) || error.status !== 401) throw failure || error;
+    if (token && !byId("login-error").textContent) {
       fill("login-error", "the browser did not keep the session; allow cookies for this page");
     }
-    throw error;
-  });
+    return undefined;
+  }
 }
 
 const signOut = () =>
@@ -87,16 +85,14 @@ const signOut = () =>
     (error) => toast(problemOf(error).error),
   );
 
+/** A token in Base64 may have a plus sign, which is no space. */
+const linkedToken = () => new URLSearchParams(location.hash.slice(1).replaceAll("+", "%2B")).get("token") ?? undefined;
+
 /** Removes the token from the URL and from its history entry. */
-function takeToken(): string | undefined {
+function removeToken(): void {
   const parts = location.hash.slice(1).split("&");
-  const isToken = (part: string) => part.startsWith("token=");
-  const part = parts.find(isToken);
-  if (!part) return undefined;
-  const hash = parts.filter((part) => !isToken(part)).join("&");
+  const hash = parts.filter((part) => !part.startsWith("token=")).join("&");
   history.replaceState(null, "", Object.assign(new URL(location.href), { hash }));
-  // A token in Base64 may have a plus sign, which is no space.
-  return new URLSearchParams(part.replaceAll("+", "%2B")).get("token") ?? undefined;
 }
 
 async function showScreen(session: Session, signal: AbortSignal): Promise<void> {
@@ -120,23 +116,27 @@ async function showScreen(session: Session, signal: AbortSignal): Promise<void> 
   show(view, session, signal);
 }
 
-async function route(token = takeToken()): Promise<void> {
+async function route(token = linkedToken()): Promise<void> {
   visit.abort();
   visit = new AbortController();
   const { signal } = visit;
-  pendingToken = token ?? pendingToken;
-  if (session && !pendingToken) return showScreen(session, signal);
+  if (session && !token) return showScreen(session, signal);
 
-  // The stream of an expired session must not interrupt the sign-in.
-  enableStream(false);
   session = undefined;
+  enableStream(false);
   fill("start-status");
+  reveal("start");
   poll(byId("start-status"), signal, async () => {
-    session = await startSession(signal).catch((error) => {
-      if (!signal.aborted) reveal("start");
-      throw error;
-    });
-    reveal("start");
+    const started = await startSession(token);
+    signal.throwIfAborted();
+    // Until here, a reload needs the token.
+    removeToken();
+    if (!started) {
+      showLogin();
+      return undefined;
+    }
+
+    session = started;
     document.body.dataset.history = session.history;
     setProxyUser(session.user);
     stopClock(session.files?.last);
@@ -153,6 +153,6 @@ byId("login-form").onsubmit = (event) => {
   event.preventDefault();
   route(tokenInput.value.trim());
 };
-addEventListener("unauthorized", showLogin);
+addEventListener("unauthorized", () => session && showLogin());
 addEventListener("hashchange", () => route());
 route();

@@ -198,20 +198,36 @@ test("a selection may reach further than the rows that exist", () =>
     await shows(page, "#toast", /^Copied 2,998 records$/);
   }));
 
-test("a link's token outlasts a sign-in that does not reach mcpp", async () => {
-  for (const fail of [(route: Route) => route.abort(), (route: Route) => route.fulfill({ status: 502 })]) {
+test("a link keeps its token until mcpp has judged it", async () => {
+  for (const status of [0, 401, 502]) {
     await visit(browser, dashboard.url, async (page) => {
       await shows(page, "h1", /^Sign in$/);
-      await page.route("**/api/login", fail);
+      await page.route("**/api/login", (route) => (status ? route.fulfill({ status }) : route.abort()));
       await page.goto(linkTo(dashboard, "view=logs"));
-      await shows(page, "#start-status", /cannot reach mcpp|502/);
-      assert.doesNotMatch(page.url(), /token/);
+      await shows(page, "#start-status", /cannot reach mcpp|proxy/);
 
       await page.unrouteAll();
+      if (status) await navigate(() => page.reload());
       await shows(page, "#log", /rm -rf/);
+      assert.doesNotMatch(page.url(), /token/);
     });
   }
 });
+
+test("a sign-in that hangs hides the old screen, and falls back to the session", () =>
+  open("", async (page) => {
+    await loaded(page, "#report");
+    await page.route("**/api/login", () => {});
+    const screen = await page.evaluate(
+      (link) => {
+        location.href = link;
+        return new Promise((resolve) => addEventListener("hashchange", () => resolve(document.body.dataset.screen)));
+      },
+      linkTo(dashboard, "view=logs"),
+    );
+    assert.equal(screen, "start");
+    await shows(page, "#log", /rm -rf/);
+  }));
 
 test("the page repeats each read that the browser drops", () =>
   open("view=logs", async (page) => {
