@@ -11,6 +11,7 @@
 //! file reader. [`api_reader`] reads one container through the API, and [`frames`] splits its responses into records.
 
 mod api_reader;
+mod backlog_end;
 mod early_open;
 mod frames;
 mod heartbeat;

@@ -2,6 +2,7 @@
 
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
+use std::sync::Once;
 use std::time::Duration;
 
 use serde_json::json;
@@ -213,23 +214,28 @@ fn following_continues_after_the_tail_and_through_a_rotation() {
 #[test]
 fn a_followed_tail_outlasts_the_pauses_of_a_busy_engine() {
     const HEAD: &str = "HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n";
+    // As with Podman, all lines have the same time.
     let lines = |first: u32, last: u32| {
-        String::from_iter((first..=last).map(|n| format!("2026-01-01T00:00:0{n}.000000001Z INFO n{n}\r\n")))
+        String::from_iter((first..=last).map(|n| format!("2026-01-01T00:00:00Z INFO n{n}\r\n")))
     };
     let listed = json!([{ "Id": "ab", "Names": ["/git"], "State": "running" }]);
     let details =
         json!({ "Id": "ab", "Name": "/git", "State": { "Status": "running" }, "Config": { "Tty": true } });
+    let is_followed = Once::new();
     let engine = MockEngine::with_containers(listed, move |path| match path.split('?').next()? {
         "/events" if !path.contains("until") => Some(Reply::Hang(HEAD.into())),
         "/containers/ab/json" => Some(Reply::Json(200, details.clone())),
         "/containers/ab/logs" if path.contains("follow=1") => {
+            is_followed.call_once(|| ());
             let parts = vec![HEAD.into(), lines(1, 4).into(), lines(5, 9).into()];
             Some(Reply::Paced(parts, Duration::from_millis(1500)))
         }
-        "/containers/ab/logs" => {
-            let first = if path.ends_with("tail=1") { 9 } else { 1 };
-            Some(Reply::Bytes(format!("{HEAD}{}", lines(first, 9)).into()))
+        "/containers/ab/logs" if path.ends_with("tail=1") => {
+            // The read must not wait for this answer.
+            is_followed.wait();
+            Some(Reply::Bytes(format!("{HEAD}{}", lines(9, 9)).into()))
         }
+        "/containers/ab/logs" => Some(Reply::Bytes(format!("{HEAD}{}", lines(1, 9)).into())),
         _ => None,
     });
 

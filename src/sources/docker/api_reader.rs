@@ -41,6 +41,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::backlog_end::LastRecord;
 use super::frames::{RecordSplitter, ReplayCursor};
 use super::heartbeat::HeartbeatSender;
 use super::position::{SavedPosition, api_position};
@@ -566,6 +567,9 @@ impl ApiReader {
             self.report_gap(GapCause::Rotation, text);
             self.sender.inner.skip_gap(unix_now());
         }
+        if let Some(end) = &mut self.sender.backlog_end {
+            end.read = LastRecord::new(self.cursor.streams.latest, &permit.buffer);
+        }
         self.sent += permit.buffer.len() as u64;
         failpoint::point("docker-before-deliver");
         self.sender.ended = false;
@@ -697,10 +701,8 @@ impl ApiReader {
             (body, attempt.backlog_standby) = both.unzip();
         }
         if let Some(search) = self.tail_search.take() {
-            if attempt.follows {
-                let request = Box::pin(search.backlog_end(&attempt.client, &attempt.path));
-                let Some(end) = self.sender.with_heartbeats(&known, request).await else { return Ok(None) };
-                self.sender.backlog_end = end;
+            if attempt.follows && search.limit.tail.is_some() {
+                self.sender.backlog_end = Some(Box::new(search.backlog_end(&attempt.client, &attempt.path)));
             }
 
             let opening = Box::pin(search.open(&attempt.client, &attempt.path, attempt.follows));

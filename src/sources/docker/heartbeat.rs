@@ -2,13 +2,15 @@
 
 use std::time::Duration;
 
+use futures_util::future::OptionFuture;
 use tokio::time::Instant;
 
+use super::backlog_end::BacklogEnd;
 use super::position::api_position;
 use super::reader_context::ReaderContext;
-use crate::event::{FlushReason, Nanos, unix_now};
+use crate::event::{FlushReason, NO_TIME, unix_now};
 use crate::input::decode::StreamPositions;
-use crate::input::idle_timer::IdleTimer;
+use crate::input::idle_timer::{INITIAL_DELAY, IdleTimer};
 use crate::input::{PartitionSender, Shutdown};
 
 /// Shortened heartbeat delay if there is nothing to read, so that a quiet container does not delay others.
@@ -23,8 +25,8 @@ pub(super) struct HeartbeatSender {
     pub(super) seed: u128,
     /// The container has exited and its log is fully read.
     pub(super) ended: bool,
-    /// The time of the backlog's last record. Before it, silence means a busy engine, and a heartbeat would end a tail.
-    pub(super) backlog_end: Option<Nanos>,
+    /// Present while a followed tail is read, which the first heartbeat ends.
+    pub(super) backlog_end: Option<Box<BacklogEnd>>,
     idle: IdleTimer,
     pub(super) shutdown: Shutdown,
     /// Read to the end without heartbeats: a slow engine still has data to send.
@@ -77,25 +79,34 @@ impl HeartbeatSender {
         self.inner.send_marker(unix_now(), api_position(streams, self.ended), reason)
     }
 
+    /// Delays the next heartbeat while the engine owes backlog.
+    fn wait_for_backlog(&mut self, streams: &StreamPositions) {
+        let Some(end) = &self.backlog_end else { return };
+        if end.is_ahead() && !self.ended {
+            return self.idle.reschedule(BACKLOG_GRACE);
+        }
+
+        self.backlog_end = None;
+        self.idle.reschedule(if streams.latest == NO_TIME { FIRST_HEARTBEAT_DELAY } else { INITIAL_DELAY });
+    }
+
     /// Awaits a future, sending heartbeats meanwhile. Returns `None` if the reader must stop.
     pub(super) async fn with_heartbeats<T>(
         &mut self,
         streams: &StreamPositions,
         what: impl Future<Output = T>,
     ) -> Option<T> {
-        self.backlog_end.take_if(|end| self.ended || streams.latest >= *end);
-        if self.backlog_end.is_some() {
-            self.idle.reschedule(BACKLOG_GRACE);
-        }
-
         tokio::pin!(what);
         loop {
+            self.wait_for_backlog(streams);
+            let answered = OptionFuture::from(self.backlog_end.as_mut().map(|end| end.answered()));
             let due = self.idle.due().map(Instant::from_std);
             let far = Instant::now() + Duration::from_secs(86_400);
             tokio::select! {
                 biased;
                 done = &mut what => return Some(done),
                 _ = self.shutdown.wait_for(|stop| *stop) => return None,
+                Some(()) = answered => {}
                 () = tokio::time::sleep_until(due.unwrap_or(far)), if due.is_some() => {
                     let end = self.idle.poll(Instant::now().into_std());
                     if end == Some(FlushReason::Idle) {

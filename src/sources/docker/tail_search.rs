@@ -8,6 +8,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::backlog_end::{BacklogEnd, LastRecord};
 use super::frames::{RecordSplitter, ReplayCursor};
 use crate::event::{Identity, NO_TIME, Nanos, unix_now};
 use crate::input::DynDecoder;
@@ -18,7 +19,7 @@ use crate::platform::{Client, EngineProduct};
 /// Minimum number of lines in the first trial.
 const FIRST_LINES: u64 = 1024;
 
-/// Time limit of each step while following. Both together are below the time after which a silent partition counts as having no backlog.
+/// Time limit while following. It is well below the time after which a silent partition counts as having no backlog.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Bytes passed to a trial at a time.
@@ -34,16 +35,23 @@ pub(super) struct TailSearch {
 }
 
 impl TailSearch {
-    /// The time of the log's last record, which a followed response does not mark. The present stands in for a late answer.
-    pub(super) async fn backlog_end(&self, client: &Client, log: &str) -> Option<Nanos> {
-        self.limit.tail.as_ref()?;
+    /// Starts to ask for the last record of the log at the request path `log`.
+    pub(super) fn backlog_end(&self, client: &Client, log: &str) -> BacklogEnd {
+        let client = client.clone();
+        let path = format!("{log}&tail=1");
+        let limit = self.max_line_bytes.max(BATCH_SIZE);
+        let mut splitter = self.splitter();
 
-        let requested_at = unix_now();
-        let last = async {
-            let mut body = request(client, log, 1, false).await?;
-            self.peek(&mut body).await.map(|(time, _)| time)
-        };
-        tokio::time::timeout(FOLLOW_TIMEOUT, last).await.unwrap_or(Some(requested_at))
+        BacklogEnd::start(async move {
+            let response = client.get(&path, ReadTimeout::Enabled).await.ok()?;
+            let body = response.error_for_status().await.ok()?.read_all(limit).await.ok()?;
+
+            let mut cursor = ReplayCursor::default();
+            let mut records = Vec::new();
+            splitter.buffer(true).extend_from_slice(&body);
+            splitter.drain_into(&mut records, usize::MAX, &mut cursor);
+            (body.is_empty() || !records.is_empty()).then(|| LastRecord::new(cursor.streams.latest, &records))
+        })
     }
 
     /// Opens a response for the end of the log at the request path `log`. Also returns the bytes already read from it.
