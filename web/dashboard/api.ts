@@ -12,6 +12,7 @@ interface RequestOptions extends RequestInit {
 }
 
 const RETRY_DELAYS_MS = [100, 400];
+const PROXY_HELP = "check mcpp and its proxy";
 const UNREACHABLE: Problem = { error: "cannot reach mcpp", help: "check that it runs, and your connection to it" };
 const UNANSWERED: Problem = {
   error: "mcpp has not answered, but may have made the change",
@@ -31,7 +32,9 @@ export class ApiError extends Error {
 export const hasStatus = (error: unknown, status: number) => error instanceof ApiError && error.status === status;
 /** Whether mcpp itself has refused the request, and not a proxy. */
 export const isRefusal = (error: unknown): error is ApiError =>
-  [400, 401, 403].some((status) => hasStatus(error, status)) && problemOf(error) !== SIGN_IN_EXPIRED;
+  [400, 401, 403].some((status) => hasStatus(error, status)) &&
+  problemOf(error) !== SIGN_IN_EXPIRED &&
+  problemOf(error).help !== PROXY_HELP;
 export const problemOf = (error: unknown): Problem =>
   error instanceof ApiError ? error.problem : { error: String(error) };
 export const serverPath = (key: string) => `servers/${encodeURIComponent(key)}`;
@@ -88,7 +91,7 @@ export async function request(path: string, query: Query, options: RequestOption
   if (ok || response.type === "opaqueredirect" || isProxyRefusal) throw new ApiError(status, SIGN_IN_EXPIRED);
   if (status === 401 && path !== "login") dispatchEvent(new Event("unauthorized"));
 
-  const fallback = { error: `the request failed with status ${status}`, help: "check mcpp and its proxy" };
+  const fallback = { error: `the request failed with status ${status}`, help: PROXY_HELP };
   throw new ApiError(status, typeof body?.error === "string" ? body : fallback);
 }
 

@@ -16,11 +16,14 @@ import { update } from "./refresh";
 import { clearReport } from "./report";
 import { showServer } from "./server";
 import { enableStream } from "./stream";
+import { forgetToken, isTokenWithdrawn, keepToken, recordSignOut, takeToken } from "./token";
 import { currentView, fitToFiles } from "./view";
 import { toast } from "./widgets";
 
 const SCREENS = { overview: showOverview, server: showServer, logs: showLogs };
 const tokenInput = byId<HTMLInputElement>("token");
+/** Makes the other tabs reconnect, because an open stream outlasts its session. */
+const signOuts = new BroadcastChannel("mcpp-sign-out");
 let session: Session | undefined;
 let visit = new AbortController();
 /** The screen, with its server if it is about one. */
@@ -53,10 +56,10 @@ function showLogin(): void {
 }
 
 /** Returns the failure if mcpp has neither accepted nor refused the token. */
-async function signIn(token: string): Promise<unknown> {
+async function signIn(token: string, timeoutMs: number): Promise<unknown> {
   fill("login-error");
   try {
-    await send("POST", "login", { token }, { signal: AbortSignal.timeout(STALE_MS), isRepeatable: true });
+    await send("POST", "login", { token }, { signal: AbortSignal.timeout(timeoutMs), isRepeatable: true });
     tokenInput.value = "";
   } catch (error) {
     if (!isRefusal(error)) return error;
@@ -66,10 +69,10 @@ async function signIn(token: string): Promise<unknown> {
 }
 
 /** Returns nothing if the user must enter a token, and throws if mcpp has not decided. */
-async function startSession(token?: string): Promise<Session | undefined> {
-  const failure = token && (await signIn(token));
+async function startSession(token: string | undefined, timeoutMs: number): Promise<Session | undefined> {
+  const failure = token && (await signIn(token, timeoutMs));
   try {
-    return await get<Session>("session", {}, AbortSignal.timeout(STALE_MS));
+    return await get<Session>("session", {}, AbortSignal.timeout(timeoutMs));
   } catch (error) {
     if (failure || !isRefusal(error) || error.status !== 401) throw failure || error;
     if (token && !byId("login-error").textContent) {
@@ -81,19 +84,13 @@ async function startSession(token?: string): Promise<Session | undefined> {
 
 const signOut = () =>
   send("POST", "logout", {}, { isRepeatable: true }).then(
-    () => location.reload(),
+    () => {
+      recordSignOut();
+      signOuts.postMessage(null);
+      location.reload();
+    },
     (error) => toast(problemOf(error).error),
   );
-
-/** A token in Base64 may have a plus sign, which is no space. */
-const linkedToken = () => new URLSearchParams(location.hash.slice(1).replaceAll("+", "%2B")).get("token") ?? undefined;
-
-/** Removes the token from the URL and from its history entry. */
-function removeToken(): void {
-  const parts = location.hash.slice(1).split("&");
-  const hash = parts.filter((part) => !part.startsWith("token=")).join("&");
-  history.replaceState(null, "", Object.assign(new URL(location.href), { hash }));
-}
 
 async function showScreen(session: Session, signal: AbortSignal): Promise<void> {
   // The ranges depend on mcpp's clock.
@@ -116,7 +113,7 @@ async function showScreen(session: Session, signal: AbortSignal): Promise<void> 
   show(view, session, signal);
 }
 
-async function route(token = linkedToken()): Promise<void> {
+async function route(token = takeToken()): Promise<void> {
   visit.abort();
   visit = new AbortController();
   const { signal } = visit;
@@ -126,11 +123,14 @@ async function route(token = linkedToken()): Promise<void> {
   enableStream(false);
   fill("start-status");
   reveal("start");
+
+  let attempts = 0;
   poll(byId("start-status"), signal, async () => {
-    const started = await startSession(token);
+    // A growing limit ends a request that hangs, and still lets a slow one through.
+    attempts += 1;
+    const started = await startSession(isTokenWithdrawn() ? undefined : token, attempts * STALE_MS);
     signal.throwIfAborted();
-    // Until here, a reload needs the token.
-    removeToken();
+    forgetToken();
     if (!started) {
       showLogin();
       return undefined;
@@ -151,8 +151,9 @@ async function route(token = linkedToken()): Promise<void> {
 setZone(Intl.DateTimeFormat().resolvedOptions().timeZone);
 byId("login-form").onsubmit = (event) => {
   event.preventDefault();
-  route(tokenInput.value.trim());
+  route(keepToken(tokenInput.value.trim()));
 };
 addEventListener("unauthorized", () => session && showLogin());
+signOuts.onmessage = () => session && enableStream(true);
 addEventListener("hashchange", () => route());
 route();

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { readdirSync, readFileSync } from "node:fs";
 import { resolve } from "node:path";
 import { after, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { stripVTControlCharacters } from "node:util";
 import type { Page, Route } from "playwright-core";
 import { RecentIds } from "../../dashboard/log/recent";
@@ -198,18 +199,19 @@ test("a selection may reach further than the rows that exist", () =>
     await shows(page, "#toast", /^Copied 2,998 records$/);
   }));
 
-test("a link keeps its token until mcpp has judged it", async () => {
-  for (const status of [0, 401, 502]) {
+test("a tab keeps a link's token until mcpp has judged it", async () => {
+  for (const status of [0, 400, 401, 502]) {
     await visit(browser, dashboard.url, async (page) => {
       await shows(page, "h1", /^Sign in$/);
       await page.route("**/api/login", (route) => (status ? route.fulfill({ status }) : route.abort()));
       await page.goto(linkTo(dashboard, "view=logs"));
       await shows(page, "#start-status", /cannot reach mcpp|proxy/);
+      assert.doesNotMatch(page.url(), /token/);
 
       await page.unrouteAll();
       if (status) await navigate(() => page.reload());
       await shows(page, "#log", /rm -rf/);
-      assert.doesNotMatch(page.url(), /token/);
+      assert.equal(await page.evaluate(() => sessionStorage.length), 0);
     });
   }
 });
@@ -227,6 +229,36 @@ test("a sign-in that hangs hides the old screen, and falls back to the session",
     );
     assert.equal(screen, "start");
     await shows(page, "#log", /rm -rf/);
+  }));
+
+test("a slow sign-in succeeds, and a sign-out reaches the other tabs", () =>
+  visit(browser, dashboard.url, async (page) => {
+    await page.route("**/api/login", (route) =>
+      sleep(11_000)
+        .then(() => route.continue())
+        .catch(() => {}),
+    );
+    await type(page, "#token", dashboard.token);
+    await loaded(page, "#report");
+
+    const other = await page.context().newPage();
+    await navigate(() => other.goto(dashboard.url));
+    await other.getByRole("button", { name: "Sign out" }).click();
+    await shows(page, "h1", /^Sign in$/);
+  }));
+
+test("a token that waits in another tab does not undo a sign-out", () =>
+  open("", async (page) => {
+    await loaded(page, "#report");
+    const other = await page.context().newPage();
+    await other.route("**/api/**", (route) => route.fulfill({ status: 502 }));
+    await navigate(() => other.goto(linkTo(dashboard)));
+    await shows(other, "#start-status", /502/);
+
+    await page.getByRole("button", { name: "Sign out" }).click();
+    await page.locator("#token").waitFor();
+    await other.unrouteAll();
+    await shows(other, "h1", /^Sign in$/);
   }));
 
 test("the page repeats each read that the browser drops", () =>
