@@ -222,6 +222,30 @@ fn links_resolve_and_reach_every_page() {
 }
 
 /// Every test that tests/README.md mentions exists.
+/// `packaging/release` takes the packages' version from the binary, and the chart its image tag from `appVersion`.
+#[test]
+fn the_chart_the_python_package_and_the_manual_have_the_version_of_the_binary() {
+    let version = env!("CARGO_PKG_VERSION");
+    for (path, line) in [
+        ("packaging/helm/mcpp/Chart.yaml", format!("version: {version}")),
+        ("packaging/helm/mcpp/Chart.yaml", format!("appVersion: {version}")),
+        ("contrib/pyproject.toml", format!("version = \"{version}\"")),
+    ] {
+        assert!(page(path).lines().any(|own| own == line), "{path} lacks `{line}`");
+    }
+
+    // File names, image tags and the output of `--version`.
+    let named = regex::Regex::new(r"\bmcpp[-_: ](\d+\.\d+\.\d+)").unwrap();
+    let mut count = 0;
+    for (path, text) in pages() {
+        for found in named.captures_iter(&text) {
+            assert_eq!(&found[1], version, "{}: {}", path.display(), &found[0]);
+            count += 1;
+        }
+    }
+    assert!(count > 5, "{count}");
+}
+
 #[test]
 fn every_fault_has_its_test() {
     let page = fs::read_to_string(Path::new(ROOT).join("tests/README.md")).unwrap();
