@@ -6,7 +6,7 @@
 //! * The parser recovers from errors, so one run reports all of them.
 //!
 //! The grammar is in `docs/reference/expressions.md`. [`parse`] parses, [`check`] type-checks, [`eval`] evaluates,
-//! [`required_literals`] derives the prefilter, and [`missing`] warns about missing fields.
+//! [`requirement`] derives the texts to search for, and [`missing`] warns about missing fields.
 
 mod arithmetic;
 pub mod check;
@@ -16,9 +16,7 @@ pub mod functions;
 pub(crate) mod json_builder;
 mod missing;
 pub mod parse;
-pub mod prefilter;
-pub mod required_literals;
-mod search_terms;
+pub mod requirement;
 mod term;
 pub(crate) mod value;
 
@@ -32,7 +30,7 @@ use crate::config::{Diags, Settings};
 use crate::event::{Field, FieldDemand, Level, Schema};
 
 pub use eval::EvalScratch;
-pub use prefilter::RequiredLiterals;
+pub use requirement::Upstream;
 use term::{Term, TermKind};
 pub(crate) use value::{elements, plain, quantity};
 

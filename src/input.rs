@@ -17,7 +17,6 @@ use crate::event::{Batch, BoxFuture, Field, Nanos, Presence, Schema};
 
 pub mod backlog_limit;
 pub mod block_index;
-pub mod block_search;
 pub mod decode;
 mod dir_stamp;
 pub(crate) mod exports;

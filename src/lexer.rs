@@ -21,7 +21,6 @@ pub mod literals;
 pub mod local_zone;
 pub mod pattern;
 pub mod percent;
-pub mod search_terms;
 pub mod short_text;
 pub mod sse;
 pub mod timestamp;

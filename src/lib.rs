@@ -19,7 +19,7 @@
 //! **The deployer.** [`deploy`] starts, updates, backs up and restores the servers.
 //!
 //! **The base** imports from none of these: [`activity`], [`checkpoint`], [`config`], [`event`], [`lexer`], [`masking`],
-//! [`metrics`], [`net`], [`platform`], [`telemetry`], [`text`] and [`wording`].
+//! [`metrics`], [`net`], [`platform`], [`skipping`], [`telemetry`], [`text`] and [`wording`].
 //!
 //! The modules are public only for the project's tests and benchmarks. They are not a library interface and may change
 //! in any release.
@@ -52,6 +52,7 @@ pub mod platform;
 pub mod reading;
 pub mod relay;
 pub mod sinks;
+pub mod skipping;
 pub mod sources;
 pub mod stages;
 pub mod telemetry;

@@ -29,7 +29,7 @@ use serde_json::Value;
 use crate::config::{Diags, Settings};
 use crate::event::stage_state::{self, DynStageState, FlushReason, StageState};
 use crate::event::{Batch, FieldDemand, Nanos, Schema};
-use crate::expr::prefilter::{PushdownHint, RequiredLiterals, StageLiterals};
+use crate::skipping::{PushdownHint, RequiredLiterals, StageLiterals};
 
 const UNKNOWN: PushdownHint = PushdownHint::Opaque("it may inspect every record");
 

@@ -25,7 +25,7 @@ const LAYERS: &[&[&str]] = &[
     &["deploy", "health", "relay"],
     &["activity"],
     &["checkpoint", "masking", "metrics", "platform", "text"],
-    &["net"],
+    &["net", "skipping"],
     &["event", "config"],
     &["lexer", "telemetry", "wording"],
 ];
@@ -44,6 +44,7 @@ const PURE: &[&str] = &[
     "health",
     "coverage",
     "masking",
+    "skipping",
     "event/time_resolution",
     "sources/kubernetes/cursor",
     "sources/kubernetes/run_",

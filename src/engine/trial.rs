@@ -17,9 +17,9 @@ use crate::input::DynDecoder;
 use crate::input::backlog_limit::{
     Outline, OutlinedRecord, SKIPPED_RECORDS, Trial, TrialEvent, TrialParser, TrialStages,
 };
-use crate::input::block_search::BlockSearch;
-use crate::lexer::search_terms::Word;
 use crate::plan::{Plan, PlannedStage};
+use crate::skipping::Word;
+use crate::skipping::block_search::BlockSearch;
 use crate::stages::extract::Extract;
 use crate::text::ndjson;
 

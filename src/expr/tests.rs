@@ -235,12 +235,13 @@ fn open_schema_allows_unknown_fields_and_warns_about_typos() {
 
 #[test]
 fn every_matching_record_contains_a_required_literal() {
-    let made_by = |kind: &str| (kind == "extract").then(|| RequiredLiterals::texts(&["tools/call"]));
+    let made_by =
+        |kind: &str| (kind == "extract").then(|| crate::skipping::RequiredLiterals::texts(&["tools/call"]));
     for (text, expected) in [
         ("level >= ERROR", Ok("level ERROR, level FATAL")),
         ("level == WARN and message contains 'quota exceeded'", Ok("\"quota exceeded\"")),
         ("level == WARN or message contains 'quota exceeded'", Ok("\"quota exceeded\", level WARN")),
-        ("message matches 'foo(bar|bazz)+'", Ok("\"foobar\", \"foobazz\"")),
+        ("message matches 'foo(bar|bazz)+'", Ok("\"foo\"")),
         ("message matches '.*needle.*'", Ok("\"needle\"")),
         ("level >= ERROR or exists(tool.name)", Ok("\"tools/call\", level ERROR, level FATAL")),
         ("own == 'value'", Ok("\"value\"")),
@@ -252,7 +253,11 @@ fn every_matching_record_contains_a_required_literal() {
         ("message matches '.*'", Err("no literal is in every match of `.*`")),
         ("timestamp > 2026-01-27", Err("`timestamp` comes from `source`, not from the text")),
     ] {
-        let found = Expr::parse(text).unwrap().literals(&schema(true), &made_by).map(|n| n.to_string());
+        let found = Expr::parse(text)
+            .unwrap()
+            .requirement(Upstream { schema: &schema(true), stage_literals: &made_by })
+            .to_literals()
+            .map(|n| n.to_string());
         assert_eq!(found, expected.map(str::to_owned).map_err(str::to_owned), "{text}");
     }
 }

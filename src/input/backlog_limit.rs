@@ -1,7 +1,7 @@
 //! The part of the backlog that a run needs, so that sources can skip the rest.
 //!
-//! * A limit only saves work. The stages and the sink still select the events, so a source may always read more.
-//! * It applies to the partitions known at startup that have no saved position.
+//! A limit applies to the partitions known at startup that have no saved position. [`skipping`](crate::skipping) has the
+//! decisions that use it.
 //!
 //! Records cannot be parsed backwards. A source finds its start with *trials*: runs of the stages over a part of a log.
 //!
@@ -15,10 +15,9 @@ use tokio::sync::watch;
 
 use super::DynDecoder;
 use super::block_index::IndexCache;
-use super::block_search::BlockSearch;
 use crate::event::{Identity, Nanos};
-use crate::lexer::search_terms::SearchTerms;
-use crate::telemetry::TimeExtent;
+use crate::skipping::RecordNeed;
+use crate::skipping::block_search::BlockSearch;
 
 /// Size of the first trial at the end of a file, in bytes.
 pub const FIRST_WINDOW: u64 = 1 << 20;
@@ -59,68 +58,6 @@ impl BacklogLimit {
     /// The search for the rarest of the needed words, if there are any.
     pub fn search(&self) -> Option<&BlockSearch> {
         self.search.get_or_init(|| BlockSearch::new(self.need.terms.rarest_words()?)).as_ref()
-    }
-}
-
-/// The records that a read can select.
-#[derive(Clone, Debug, Default)]
-pub struct RecordNeed {
-    /// The time of the oldest.
-    pub since: Option<Nanos>,
-    /// The time of the newest.
-    pub until: Option<Nanos>,
-    /// The terms of each.
-    pub terms: SearchTerms,
-    /// The number of records of context before each.
-    pub before: usize,
-    /// The number after each.
-    pub after: usize,
-    /// How much of the log the answer depends on.
-    pub dependence: Dependence,
-    /// Whether the user has named the fields of times or servers, which an index does not know.
-    pub renames_fields: bool,
-    /// Whether one missed record could change the exit code, so that the order of a program's times is not trusted.
-    pub is_check: bool,
-}
-
-/// The input that decides an answer, least first.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Dependence {
-    /// The text of the selected records.
-    Text,
-    /// Also their calls, whose names and outcomes may stem from any earlier line.
-    Calls,
-    /// Also the calls of other records.
-    #[default]
-    Log,
-}
-
-impl RecordNeed {
-    /// Whether it has a start or an end.
-    pub fn has_period(&self) -> bool {
-        self.since.or(self.until).is_some()
-    }
-
-    /// Whether records are needed around the selected ones.
-    pub fn has_context(&self) -> bool {
-        self.before.max(self.after) > 0
-    }
-
-    /// Whether a time is in the period.
-    pub fn contains(&self, time: Nanos) -> bool {
-        self.overlaps(TimeExtent(Some((time, time))))
-    }
-
-    /// Whether any of some times may be in the period.
-    pub fn overlaps(&self, times: TimeExtent) -> bool {
-        times.0.is_none_or(|(first, last)| {
-            self.since <= Some(last) && self.until.is_none_or(|until| first <= until)
-        })
-    }
-
-    /// Whether all of some times are in the period.
-    pub fn includes(&self, times: TimeExtent) -> bool {
-        times.0.is_some_and(|(first, last)| self.contains(first) && self.contains(last))
     }
 }
 

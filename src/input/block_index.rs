@@ -15,7 +15,7 @@ use std::io::{self, BufRead, BufReader, Read};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use crate::lexer::search_terms::SearchTerms;
+use crate::skipping::SearchTerms;
 use crate::telemetry::TimeExtent;
 pub use cache::IndexCache;
 use filter::FilterBuilder;

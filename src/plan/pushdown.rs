@@ -19,8 +19,8 @@ use std::collections::HashMap;
 
 use super::{Plan, PlannedStage, StageInputs};
 use crate::event::{FieldDemand, Schema};
-use crate::expr::prefilter::{PushdownHint, RequiredLiterals};
 use crate::output::EventInterest;
+use crate::skipping::{PushdownHint, RequiredLiterals};
 use crate::stages::parse;
 
 /// The pushdown decision for a plan.

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, DynStageState, FieldDemand, FlushReason, Nanos, Schema};
-use crate::expr::prefilter::{PushdownHint, RequiredLiterals};
+use crate::skipping::{PushdownHint, RequiredLiterals};
 use crate::stages::{DynScan, Map, Stage};
 
 /// Wraps a stage of the named source.

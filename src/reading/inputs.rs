@@ -12,9 +12,9 @@ use crate::event::envelope::EnvelopeFields;
 use crate::event::time_resolution::DefaultZone;
 use crate::event::{Nanos, time};
 use crate::input::ExportOptions;
-use crate::input::backlog_limit::RecordNeed;
 use crate::platform::desktop::DesktopLogs;
 use crate::platform::discovery::{ClusterChoice, EngineChoice};
+use crate::skipping::RecordNeed;
 use crate::stages::parse::{DateOrder, find_fields};
 
 /// One place that has logs.

@@ -15,13 +15,13 @@ use crate::config::report::Report;
 use crate::event::field::{depends_on_calls, is_about_calls};
 use crate::event::{BoxFuture, Field};
 use crate::expr::{Expr, fields_of};
-use crate::input::backlog_limit::{Dependence, RecordNeed, TailLimit};
-use crate::lexer::search_terms::SearchTerms;
+use crate::input::backlog_limit::TailLimit;
 use crate::metrics::MetricsSnapshot;
 use crate::output::metric_sink::MetricSink;
 use crate::output::{AnySink, SendError, SummarySink};
 use crate::plan::web::SharedStages;
 use crate::plan::{CheckOptions, Plan, PlannedStage};
+use crate::skipping::{Dependence, Purpose, RecordNeed, SearchTerms};
 use crate::stages::filter::Filter;
 use crate::stages::{self, Stage};
 
@@ -158,6 +158,11 @@ impl LogRequest {
         })
     }
 
+    /// Declares the use of the records. Without that, they are counted.
+    pub fn serves(self, purpose: Purpose) -> LogRequest {
+        self.declare(|need| need.purpose = purpose)
+    }
+
     fn declare(mut self, change: impl FnOnce(&mut RecordNeed)) -> LogRequest {
         if let Some(need) = &mut self.context.seek.need {
             change(need);
@@ -214,7 +219,6 @@ impl LogRequest {
 
     /// Declares a condition that decides the caller's exit code, and a filter whose near misses it reports.
     pub fn watches(mut self, check: Option<Expr>, filter: Option<Filter>) -> LogRequest {
-        self = self.declare(|need| need.is_check = check.is_some());
         (self.context.question.check, self.context.question.filter) = (check, filter);
         self
     }

@@ -8,9 +8,10 @@ use crate::config::flag_sources::FlagSources;
 use crate::engine::TrialPlan;
 use crate::event::Nanos;
 use crate::input::Shutdown;
-use crate::input::backlog_limit::{BacklogLimit, FIRST_WINDOW, RecordNeed, TailLimit};
+use crate::input::backlog_limit::{BacklogLimit, FIRST_WINDOW, TailLimit};
 use crate::input::block_index::IndexCache;
 use crate::plan::{CheckOptions, Plan};
+use crate::skipping::RecordNeed;
 
 /// The last events that a caller needs of each log.
 pub struct TailSearch {

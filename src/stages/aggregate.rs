@@ -16,7 +16,7 @@ use crate::config::{Diags, Settings};
 use crate::event::reducer::Reducer;
 use crate::event::{Batch, Field, FieldType, NO_TIME, Nanos, Presence, Row, RowFlags, SECOND, Schema};
 use crate::expr::field_refs::{self, FieldNames};
-use crate::expr::prefilter::{PushdownHint, StageLiterals};
+use crate::skipping::{PushdownHint, StageLiterals};
 use std::sync::Arc;
 
 mod accumulator;

@@ -16,7 +16,7 @@ use crate::event::{FieldDemand, Nanos, Schema};
 use crate::metrics::{CustomMetric, MetricsSnapshot};
 
 use super::UNKNOWN;
-use crate::expr::prefilter::{PushdownHint, StageLiterals};
+use crate::skipping::{PushdownHint, StageLiterals};
 
 mod emitted;
 mod watermark;

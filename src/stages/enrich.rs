@@ -18,7 +18,7 @@ use crate::event::{Batch, Cell, Column, Constant, Field, FieldType, Presence, Sc
 
 use super::fields::field_writer::FieldWriter;
 use super::{Map, Stage, StageKind, dedot};
-use crate::expr::prefilter::{PushdownHint, StageLiterals};
+use crate::skipping::{PushdownHint, StageLiterals};
 
 mod csv;
 mod lookup;

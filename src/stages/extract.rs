@@ -52,8 +52,8 @@ use crate::event::{
     Batch, Cell, Field, FlushReason, Level, NO_TIME, Nanos, Presence, Row, RowFlags, Schema, SharedOrigin,
     Value, Wrapping,
 };
-use crate::expr::prefilter::{PushdownHint, RequiredLiterals};
 use crate::lexer::ansi;
+use crate::skipping::{PushdownHint, RequiredLiterals};
 use correlation::responses::MAX_RESPONSES;
 use correlation::{ContainerCalls, RecordOutcome};
 use custom_rule::ExtractRule;

@@ -14,7 +14,7 @@ use serde_json::{Map as JsonMap, Value, json};
 use super::{DynScan, Stage, StageKind, UNKNOWN};
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, DynStageState, EventKey, FlushReason, Nanos, Schema};
-use crate::expr::prefilter::{PushdownHint, RequiredLiterals};
+use crate::skipping::{PushdownHint, RequiredLiterals};
 
 /// `filebeat_hints`. Only the plan can build it, because it has nested stages.
 pub const KIND: StageKind = StageKind {

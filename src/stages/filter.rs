@@ -7,6 +7,8 @@
 mod context;
 pub(super) mod owned_event;
 
+use std::collections::BTreeSet;
+
 use regex::bytes::Regex;
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -16,10 +18,9 @@ use crate::config::diagnostic::regex_error;
 use crate::config::document::NodeValue;
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, Cell, DropReason, Field, FieldDemand, Level, RowFlags, Schema, Value, escape};
-use crate::expr::prefilter::{PushdownHint, RequiredLiterals, StageLiterals, pattern_literals};
-use crate::expr::{EvalScratch, Expr, report};
+use crate::expr::{EvalScratch, Expr, Upstream, report};
 use crate::lexer::literals;
-use crate::lexer::search_terms::SearchTerms;
+use crate::skipping::{PushdownHint, Requirement, SearchTerms, StageLiterals};
 use context::ContextFilter;
 
 /// `filter`
@@ -177,12 +178,23 @@ impl Filter {
             && !self.is_excluded(batch, row, scratch)
     }
 
-    /// The terms of the parsed records that it keeps, or whose fields match. A level has too many spellings for any.
+    /// The terms of the parsed records that it keeps, or whose fields match.
     pub fn search_terms(&self) -> SearchTerms {
-        let pattern = self.matching.as_ref().filter(|_| !self.matches_a_level());
-        let of_pattern = pattern.map(|pattern| SearchTerms::of_pattern(pattern.regex.as_str()));
-        let both = self.condition.iter().map(Expr::search_terms).chain(of_pattern);
-        SearchTerms::all(both.filter(|_| self.also.is_none()))
+        Upstream::terms_of(|upstream| self.requirement(upstream))
+    }
+
+    fn requirement(&self, upstream: Upstream<'_>) -> Requirement {
+        if self.also.is_some() {
+            return Requirement::Unknown("`also` keeps additional events".into());
+        }
+
+        let mut all = Vec::new();
+        all.extend(self.condition.as_ref().map(|condition| condition.requirement(upstream)));
+        all.extend(self.matching.as_ref().map(FilterPattern::requirement));
+        if all.is_empty() {
+            return Requirement::Unknown("an exclusion alone needs no literal".into());
+        }
+        Requirement::All(all)
     }
 
     /// Whether it keeps or drops records by their level, which `extract` may raise.
@@ -305,13 +317,12 @@ impl FilterPattern {
         }
     }
 
-    /// The literals or levels that a matching record must have.
-    pub fn required_literals(&self) -> Result<RequiredLiterals, String> {
-        let mut literals = pattern_literals(self.regex.as_str())?;
-        literals.or(&RequiredLiterals::levels(
-            Level::ALL.into_iter().filter(|level| self.levels[*level as usize - 1]),
-        ));
-        Ok(literals)
+    /// The text or the level that a matching record has.
+    fn requirement(&self) -> Requirement {
+        let text = Requirement::of_pattern(self.regex.as_str());
+        let levels =
+            BTreeSet::from_iter(Level::ALL.into_iter().filter(|level| self.levels[*level as usize - 1]));
+        if levels.is_empty() { text } else { Requirement::Any(vec![text, Requirement::Level(levels)]) }
     }
 }
 
@@ -375,22 +386,11 @@ impl Map for Filter {
     }
 
     fn pushdown_hint(&self, input: &Schema, stage_literals: StageLiterals<'_>) -> PushdownHint {
-        if self.also.is_some() {
-            return PushdownHint::Drops(Err("`also` keeps additional events".into()));
-        }
         // Records with the literals of `extract` always pass the prefilter, and those include all failed calls.
         if self.matches_failed_calls && stage_literals("extract").is_none() {
             return PushdownHint::Drops(Err("`failed_calls` keeps additional events".into()));
         }
-        let condition = self.condition.as_ref().map(|condition| condition.literals(input, stage_literals));
-        let pattern = self.matching.as_ref().map(FilterPattern::required_literals);
-        PushdownHint::Drops(match (condition, pattern) {
-            (None, None) => Err("an exclusion alone needs no literal".into()),
-            (Some(one), None) | (None, Some(one)) => one,
-            (Some(Ok(a)), Some(Ok(b))) => Ok(if a.selectivity() > b.selectivity() { a } else { b }),
-            (Some(Ok(one)), _) | (_, Some(Ok(one))) => Ok(one),
-            (Some(Err(a)), Some(Err(b))) => Err(format!("{a}; {b}")),
-        })
+        PushdownHint::Drops(self.requirement(Upstream { schema: input, stage_literals }).to_literals())
     }
 }
 

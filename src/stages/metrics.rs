@@ -23,9 +23,9 @@ use crate::event::reducer::Reducer;
 use crate::event::{
     Batch, CallSignal, Field, FieldDemand, FieldType, NO_TIME, Nanos, Presence, Schema, ServerId,
 };
-use crate::expr::prefilter::{PushdownHint, StageLiterals};
 use crate::metrics::catalog::{MetricInfo, lookup};
 use crate::metrics::{CustomMetric, MetricFamily, MetricLabel, MetricValue, MetricsSnapshot, Series};
+use crate::skipping::{PushdownHint, StageLiterals};
 use crate::text::json_yaml::object;
 
 mod definition;

@@ -44,7 +44,7 @@ use crate::event::time_resolution::{DefaultZone, ZoneState, ZoneUse, resolve};
 use crate::event::{
     Batch, Field, FlushReason, Level, Levels, NO_TIME, Nanos, Presence, RowFlags, Schema, Wrapping,
 };
-use crate::expr::prefilter::RequiredLiterals;
+use crate::skipping::RequiredLiterals;
 use crate::lexer::date_order::DateOrders;
 use custom_pattern::{PatternError, PatternRule};
 use multiline::{MultilineBatch, MultilineScratch};

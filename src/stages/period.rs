@@ -20,7 +20,7 @@ use crate::event::{
 
 use super::filter::owned_event::{BufferedEvents, OwnedEvent, prepend, remove_rows};
 use super::{Scan, Stage, StageKind};
-use crate::expr::prefilter::PushdownHint;
+use crate::skipping::PushdownHint;
 
 /// `period`
 pub const KIND: StageKind = StageKind {

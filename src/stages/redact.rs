@@ -14,10 +14,10 @@ use std::ops::Range;
 
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, Cell, Field, RecordField, Schema, Span, json};
-use crate::expr::prefilter::pattern_literals;
 use crate::masking::mask::{self, SecretSpan, UnescapedLayers};
 use crate::masking::secret_names;
 use crate::masking::secret_patterns::{CustomPattern, SecretPatterns};
+use crate::skipping::Requirement;
 
 use super::{Map, Stage, StageKind};
 
@@ -60,7 +60,8 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
                 diags.error(range, "this pattern matches the empty string", "this pattern", help);
             }
             Ok(regex) => {
-                let literals = pattern_literals(pattern)
+                let literals = Requirement::of_pattern(pattern)
+                    .to_literals()
                     .unwrap_or_default()
                     .texts
                     .into_iter()

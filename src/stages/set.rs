@@ -17,8 +17,8 @@ use crate::config::document::NodeValue;
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, Cell, Field, FieldDemand, FieldType, Presence, Schema, Value};
 use crate::expr::json_builder::MAX_COMPUTED_LEN;
-use crate::expr::prefilter::{PushdownHint, StageLiterals};
 use crate::expr::{EvalScratch, Expr, ValueExpr, report};
+use crate::skipping::{PushdownHint, StageLiterals};
 
 /// `set`
 pub const KIND: StageKind = StageKind {

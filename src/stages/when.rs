@@ -18,7 +18,7 @@ use crate::config::{Diags, Settings};
 use crate::event::field::FILE;
 use crate::event::pod::pod_fields;
 use crate::event::{Batch, DynStageState, EventKey, Field, FieldDemand, FlushReason, NO_TIME, Nanos, Schema};
-use crate::expr::prefilter::{PushdownHint, RequiredLiterals, StageLiterals};
+use crate::skipping::{PushdownHint, RequiredLiterals, StageLiterals};
 use crate::expr::{EvalScratch, Expr};
 use hidden_rows::HiddenRows;
 

@@ -15,8 +15,8 @@ use super::read_queue::Stop;
 use crate::event::{DAY, Nanos, nanos};
 use crate::input::block_index::{BLOCK_BYTES, IndexCache, IndexLookup, times_of};
 use crate::input::file_reader::decode_stream;
-use crate::lexer::search_terms::SearchTerms;
 use crate::sinks::file::rotated_files;
+use crate::skipping::SearchTerms;
 use crate::telemetry::TimeExtent;
 
 /// How far a record's time may be ahead of mcpp's clock. `parse` replaces a container's time beyond that.

@@ -13,7 +13,7 @@ use super::search::{Search, compile_condition};
 use crate::analyze::group_selector::GroupSelector;
 use crate::event::{Event, Level};
 use crate::expr::{EvalScratch, Expr};
-use crate::lexer::search_terms::SearchTerms;
+use crate::skipping::SearchTerms;
 
 const MAX_CONDITIONS: usize = 50;
 

@@ -16,6 +16,7 @@ use crate::event::{Batch, EventId, NO_TIME, Nanos, Row, RowFlags, SECOND, Schema
 use crate::lexer::export_line::parse_id;
 use crate::output::{SendError, SummarySink};
 use crate::sinks::file::parse_sequence;
+use crate::skipping::Purpose;
 use crate::wording::count;
 
 /// Reading starts this much earlier, so that a window does not begin inside a traceback.
@@ -26,6 +27,9 @@ const COUNTED_TIMES: usize = 64;
 
 /// Receives the lines of a read, in no order of batches.
 pub(super) trait LineCollector: Send + 'static {
+    /// The use that it makes of the lines.
+    const PURPOSE: Purpose = Purpose::Count;
+
     /// Takes the rows of a batch, sorted by their cursors.
     fn add(&mut self, batch: &Batch, lines: &[(Cursor, usize)]);
 }
@@ -43,7 +47,7 @@ pub(super) fn scan<C: LineCollector>(
         let shared = Arc::new(Mutex::new(state));
         let sink =
             ScanSink { window: window.clone(), source: history.source.clone(), shared: shared.clone() };
-        Ok((logs.reduce(sink), shared))
+        Ok((logs.serves(C::PURPOSE).reduce(sink), shared))
     })?;
 
     let mut state = lock(&shared);

@@ -10,11 +10,10 @@ use crate::analyze::report::Timestamp;
 use crate::config::{Diags, Settings};
 use crate::event::reducer::{AnyAggregate, Reducer};
 use crate::event::{Batch, MINUTE, NO_TIME, Nanos, RowFlags, Schema, unix_now};
-use crate::input::backlog_limit::Dependence;
-use crate::lexer::search_terms::SearchTerms;
 use crate::output::{SendError, SummarySink};
 use crate::reading::inputs::Inputs;
 use crate::reading::{Extent, LogRequest, Period, ReadOutcome};
+use crate::skipping::{Dependence, SearchTerms};
 use crate::telemetry::TimeExtent;
 
 /// Fewer records are read whole for each page of lines.

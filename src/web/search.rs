@@ -24,7 +24,7 @@ use crate::config::diagnostic::{Finding, Severity};
 use crate::event::Event;
 use crate::event::time_resolution::DefaultZone;
 use crate::expr::{EvalScratch, Expr};
-use crate::lexer::search_terms::SearchTerms;
+use crate::skipping::SearchTerms;
 use clause::{Clause, Phrase};
 use line_text::LineText;
 use pasted::Pasted;

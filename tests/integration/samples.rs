@@ -11,7 +11,7 @@ use mcpp::event::{
     Batch, Buffer, EventKey, Field, FlushReason, Identity, Level, NO_TIME, PartitionId, Row, RowFlags,
     SharedOrigin, Span, StageState, Text, Value,
 };
-use mcpp::expr::prefilter::RequiredLiterals;
+use mcpp::skipping::RequiredLiterals;
 use mcpp::stages::Scan;
 use mcpp::stages::parse::{Parse, ParseState};
 use serde_json::Value as Json;

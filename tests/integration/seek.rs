@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use crate::harness::choices::Choices;
 use crate::harness::mock_engine::{MockEngine, Reply};
 use crate::harness::services::{self, Container, Engine};
 use crate::harness::{Mcpp, append, mcpp, test_dir, wait_until, write_file};
@@ -69,17 +70,44 @@ fn merged_files_equal_a_full_read() {
         .assert_code(4);
 }
 
+/// The hours of a day that have the errors of [`joined_log`].
+const EARLY_PERIOD: [&str; 2] = ["--since=2025-03-01T02:00Z", "--until=2025-03-01T03:00Z"];
+const LATE_PERIOD: [&str; 2] = ["--since=2025-03-01T21:00Z", "--until=2025-03-01T22:00Z"];
+
+/// A busy server's day, with 20 failed calls of another server from the given hour at the given line.
+fn joined_log(hour: usize, place: usize, is_json_file: bool) -> String {
+    let mut lines = Vec::from_iter(long_log("a").replace("ERROR", "INFO").lines().map(str::to_owned));
+    let failed =
+        |n| format!("2025-03-01T{hour:02}:{}:00Z ERROR tool_error: pay{n} - the bank is down", 10 + n);
+    lines.splice(place..place, (0..20).map(failed));
+
+    if is_json_file {
+        for line in &mut lines {
+            *line = json!({ "log": format!("{line}\n"), "stream": "stdout", "time": line[..20] }).to_string();
+        }
+    }
+    lines.join("\n") + "\n"
+}
+
 #[test]
-fn a_report_of_a_period_equals_a_full_read() {
-    let dir = test_dir();
-    let path = write_file(dir.path(), "a", long_log("a"));
-    for period in ["--since=2025-03-01T23:00Z", "--until=2025-03-01T00:59:59Z"] {
-        let report = |more: &[&str]| {
-            mcpp(["analyze", &path, period, "--format=json"]).args(more).output().json_document()
-        };
-        let limited = report(&[]);
-        assert_eq!(limited["records"], 360);
-        assert_eq!(limited, report(&["--no-seek"]));
+fn no_count_of_a_period_assumes_the_order_of_a_named_file() {
+    let choices = &mut Choices(1);
+    for is_json_file in [false, true] {
+        let dir = test_dir();
+        let early = write_file(dir.path(), "early", joined_log(2, 6000 + choices.below(2000), is_json_file));
+        let late = write_file(dir.path(), "late", joined_log(21, 500 + choices.below(2000), is_json_file));
+
+        for (path, period) in [(&early, EARLY_PERIOD), (&late, LATE_PERIOD)] {
+            let run = |words: &[&str]| mcpp(words).args([path]).args(period).output();
+            let counted = run(&["query", "where level >= ERROR | stats count()", "--format=json"]);
+            assert_eq!(counted.json_document()["count"], 20, "{path}");
+            let report = run(&["analyze", "--assert", "errors == 0", "--format=json"]).assert_code(4);
+            assert_eq!(report.json_document()["levels"]["ERROR"], 20, "{path}");
+            run(&["logs", "--fail-on", "level >= ERROR"]).assert_code(4);
+        }
+
+        assert_eq!(logs(&[&early, "--level=error"]).args(EARLY_PERIOD).output().json().len(), 20);
+        assert_eq!(logs(&[&early, "--filter=bank"]).args(EARLY_PERIOD).output().json().len(), 20);
     }
 }
 

@@ -2,9 +2,10 @@
 
 use serde_json::json;
 
-use crate::input::backlog_limit::{Dependence, TailLimit};
+use crate::input::backlog_limit::TailLimit;
 use crate::reading::inputs::{Input, Inputs};
 use crate::reading::{LogRequest, Period, TailSearch};
+use crate::skipping::{Dependence, Purpose};
 
 use super::{LogFormat, LogsArgs, LogsEnvironment, ToolDetail};
 
@@ -29,6 +30,7 @@ pub(super) fn declare_needs(args: &LogsArgs, env: LogsEnvironment, request: LogR
     let (before, after) = args.context_counts();
 
     request
+        .serves(if args.fail_on.is_some() { Purpose::Count } else { Purpose::View })
         .needs_tail(tail_search(args, env))
         .needs_terms(filter.search_terms())
         .needs_context(before, after)

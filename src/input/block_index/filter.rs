@@ -8,8 +8,8 @@
 use memchr::memmem;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::input::block_search::reveal;
-use crate::lexer::search_terms::{SearchTerm, SearchTerms};
+use crate::skipping::block_search::reveal;
+use crate::skipping::{SearchTerm, SearchTerms};
 
 /// The size of a key, which is the hash of a 4-gram.
 const KEY_BITS: u32 = 20;

@@ -7,6 +7,7 @@ use super::{Cri, JsonFile, LineDecoder, cri, json_file, strip_bom};
 use crate::event::time::TimeReader;
 use crate::input::DynDecoder;
 use crate::lexer::date_order::DateOrders;
+use crate::skipping::block_search::LineParts;
 
 /// Maximum number of lines to inspect.
 const SNIFF_LINES: usize = 100;
@@ -57,6 +58,16 @@ impl Framing {
     /// Whether records carry an engine time and a stream, so that ids need no offset.
     pub fn has_engine_time(self) -> bool {
         matches!(self, Framing::Docker | Framing::Cri)
+    }
+
+    /// How the input has the parts of a long line.
+    pub fn line_parts(self) -> LineParts {
+        match self {
+            Framing::Docker => LineParts::JsonFile,
+            Framing::Cri => LineParts::Cri,
+            Framing::Lines(layout) if layout.timed => LineParts::Timed,
+            Framing::Lines(_) => LineParts::Whole,
+        }
     }
 }
 

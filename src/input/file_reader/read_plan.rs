@@ -13,16 +13,17 @@ mod survey;
 use std::ops::Range;
 use std::path::PathBuf;
 
-use crate::input::backlog_limit::{BacklogLimit, Dependence, RecordNeed};
+use crate::input::backlog_limit::BacklogLimit;
 use crate::input::block_index::IndexedBlock;
 use crate::input::decode::DEFAULT_LINE_LIMIT;
+use crate::skipping::{Dependence, RecordNeed, TEXT_DISORDER};
 use crate::telemetry::{Progress, TimeExtent};
 use margins::Margins;
 pub(super) use survey::is_export;
 use survey::{Content, FileSurvey};
 
 use super::file_position::FINGERPRINT_LEN;
-use super::start_search::{LogFormat, TEXT_DISORDER};
+use super::start_search::LogFormat;
 use super::text_file::TextFile;
 use super::unwritten_zeros;
 

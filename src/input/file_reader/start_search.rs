@@ -2,7 +2,7 @@
 //!
 //! * By count: trials start ever further from the end, until two agree on the last events. Ids are compared too, so a
 //!   start among container records of equal time, which would number them differently, is never confirmed.
-//! * By time: a binary search, provided that all sampled times rise.
+//! * By time: a binary search for the ends that a [`TimeSearch`] allows, provided that all sampled times rise.
 //! * If a search is inconclusive, nothing is skipped.
 
 use std::collections::BTreeMap;
@@ -13,18 +13,13 @@ use super::joined_log::JoinedLog;
 use super::open_file::SNIFF_BYTES;
 use super::text_file::TextFile;
 use super::unwritten_zeros;
-use crate::event::{Identity, NO_TIME, Nanos, SECOND};
+use crate::event::{Identity, NO_TIME, Nanos};
 use crate::input::DynDecoder;
-use crate::input::backlog_limit::{BacklogLimit, Dependence, TailLimit, TrialEvent, WINDOW_GROWTH};
-use crate::input::decode::{Framing, PrefixLayout, PrefixNaming, has_late_prefix, sniff};
+use crate::input::backlog_limit::{BacklogLimit, TailLimit, TrialEvent, WINDOW_GROWTH};
+use crate::input::decode::{Framing, PrefixLayout, has_late_prefix, sniff};
 use crate::lexer::date_order::DateOrders;
+use crate::skipping::TimeSearch;
 use crate::telemetry::{Progress, TimeExtent};
-
-/// How far a program's own timestamps may go back: local time repeats an hour when daylight saving ends.
-pub(super) const TEXT_DISORDER: Nanos = 3600 * SECOND;
-
-/// How far a container engine's timestamps may go back. They are UTC, so only a clock step moves them.
-const ENGINE_DISORDER: Nanos = 60 * SECOND;
 
 /// Number of evenly spaced intervals whose ends are sampled before a binary search.
 const SAMPLED_INTERVALS: u64 = 32;
@@ -99,36 +94,29 @@ impl StartSearch<'_> {
     }
 
     /// The start and the end of the period's records, as far as they are found.
-    pub fn by_time(&self) -> (Option<u64>, Option<u64>) {
-        let need = &self.limit.need;
+    pub fn by_time(&self, search: TimeSearch) -> (Option<u64>, Option<u64>) {
         // The stages get as much text to build their state from as after a search by count.
         let margin = WINDOW_GROWTH * self.limit.first_window;
-        let lead = match self.format.framing {
-            _ if self.log.size() < 2 * margin => return (None, None),
-            Framing::Lines(_) if need.is_check => return (None, None),
-            Framing::Docker | Framing::Cri if need.dependence < Dependence::Log => ENGINE_DISORDER,
-            Framing::Docker
-            | Framing::Cri
-            | Framing::Lines(PrefixLayout { naming: PrefixNaming::None, .. }) => TEXT_DISORDER,
-            // Tools that prefix names print one container's backlog after another's.
-            Framing::Lines(_) => return (None, None),
-        };
+        if self.log.size() < 2 * margin {
+            return (None, None);
+        }
 
         let mut times = SampledTimes::new();
         let last = self.log.size().saturating_sub(SAMPLE_SIZE);
-        let start = need.since.and_then(|since| {
-            let is_early = |latest: Nanos| latest < since.saturating_sub(lead);
-            let early = self.farthest(0, last, is_early, &mut times)?;
+        let start = search.starts_before.and_then(|time| {
+            let early = self.farthest(0, last, |latest| latest < time, &mut times)?;
             Some(self.sample(early.checked_sub(margin)?, &mut times)?.0)
                 .filter(|start| *start > 0 && self.reads_dates_alike(*start))
         });
-        let end = need.until.filter(|_| !need.is_check).and_then(|until| {
-            let is_late = |latest: Nanos| latest > until.saturating_add(TEXT_DISORDER);
-            Some(self.farthest(last, 0, is_late, &mut times)? + SAMPLE_SIZE + margin)
-                .filter(|end| *end < last)
+        let end = search.ends_after.and_then(|time| {
+            let late = self.farthest(last, 0, |latest| latest > time, &mut times)?;
+            Some(late + SAMPLE_SIZE + margin).filter(|end| *end < last)
         });
+        if start.is_none() && end.is_none() {
+            return (None, None);
+        }
 
-        for interval in (0..=SAMPLED_INTERVALS).filter(|_| start.or(end).is_some()) {
+        for interval in 0..=SAMPLED_INTERVALS {
             self.sample(last / SAMPLED_INTERVALS * interval, &mut times);
         }
         if times.values().is_sorted() { (start, end) } else { (None, None) }

@@ -18,7 +18,7 @@ use super::record::RecordView;
 use super::rule_pattern::{CallDetail, CapturedDetails, PatternError, RulePattern};
 use crate::config::{Diags, Settings};
 use crate::event::{ErrorClass, Value};
-use crate::expr::prefilter::{RequiredLiterals, pattern_literals};
+use crate::skipping::{RequiredLiterals, Requirement};
 
 /// A rule finds tool calls in custom log lines by a `phrase` or a `regex`, and by `fields`. Placeholders such as `{tool}`
 /// and named groups such as `(?<tool>\w+)` capture the details:
@@ -249,8 +249,9 @@ impl ExtractRule {
         // A level has many spellings.
         let values = required().filter(|field| field.name != "level").map(|field| &field.pattern);
         let literals = phrase.iter().chain(values).flat_map(RulePattern::literals);
-        let literals =
-            literals.chain(regex.as_ref().and_then(|(regex, _)| pattern_literals(regex.as_str()).ok()));
+        let literals = literals.chain(
+            regex.as_ref().and_then(|(regex, _)| Requirement::of_pattern(regex.as_str()).to_literals().ok()),
+        );
         let required_literals = literals.max_by_key(|one| one.texts.iter().map(|text| text.len()).min());
         let warned = Arc::default();
         Ok(ExtractRule {

@@ -10,7 +10,7 @@ use super::duration::{self, DurationUnit};
 use super::observation::{hash, take_name};
 use super::phrases::{after_header, name_in_error};
 use crate::event::ErrorClass;
-use crate::expr::prefilter::RequiredLiterals;
+use crate::skipping::{RequiredLiterals, Requirement};
 
 /// A mistake in a pattern or regular expression: byte range, message and hint.
 pub type PatternError = (Range<usize>, String, Option<String>);
@@ -205,7 +205,7 @@ impl RulePattern {
     /// The literals that every match contains.
     pub fn literals(&self) -> impl Iterator<Item = RequiredLiterals> {
         self.pieces.iter().filter_map(|piece| match piece {
-            Piece::Text(text) => RequiredLiterals::text(text.needle()),
+            Piece::Text(text) => Requirement::of_text(text.needle()).to_literals().ok(),
             _ => None,
         })
     }

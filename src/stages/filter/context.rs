@@ -12,7 +12,7 @@ use super::owned_event::{self, BufferedEvents, OwnedEvent};
 use super::{Filter, FilterScratch};
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, DropReason, EventKey, FlushReason, Nanos, Schema, StageState};
-use crate::expr::prefilter::PushdownHint;
+use crate::skipping::PushdownHint;
 use crate::stages::{Map, Scan};
 
 /// Maximum buffered bytes per partition. The oldest events are dropped first.

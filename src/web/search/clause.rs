@@ -7,7 +7,7 @@ use regex::{Regex, RegexBuilder};
 use super::index_terms;
 use super::line_text::LineText;
 use crate::expr::{EvalScratch, Expr};
-use crate::lexer::search_terms::SearchTerms;
+use crate::skipping::{Requirement, SearchTerms};
 
 /// Numbers of up to this length occur in the times of many lines.
 const SHORT_NUMBER: usize = 5;
@@ -157,7 +157,7 @@ impl Clause {
             Clause::Not(_) => SearchTerms::default(),
             Clause::Text(phrase) | Clause::Quoted(phrase) => index_terms::of_shown(&phrase.text),
             Clause::Pattern(finder) => {
-                SearchTerms::of_pattern(finder.as_str()).map_words(index_terms::of_shown)
+                Requirement::of_pattern(finder.as_str()).to_terms().map_words(index_terms::of_shown)
             }
             Clause::Condition(condition) => condition.search_terms(),
             Clause::Field(term) => {

@@ -6,7 +6,7 @@ use regex::Regex;
 
 use super::line_text::PYTHON_LEVELS;
 use super::pattern;
-use crate::lexer::search_terms::SearchTerms;
+use crate::skipping::SearchTerms;
 
 /// The page adds these to a line: escapes, and the signs between its parts and of its call.
 static ADDED: LazyLock<Regex> = LazyLock::new(|| pattern(r#"\\\S*|[\s="]|[^\x00-\x7f\w]"#));

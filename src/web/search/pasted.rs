@@ -12,8 +12,8 @@ use super::line_text::LineText;
 use super::{index_terms, pattern};
 use crate::event::time_resolution::DefaultZone;
 use crate::event::{DAY, HOUR, Level, MINUTE, NO_TIME, Nanos, SECOND};
-use crate::lexer::search_terms::SearchTerms;
 use crate::lexer::timestamp::parse_rfc3339;
+use crate::skipping::SearchTerms;
 
 /// The offsets of all time zones are multiples of this.
 const ZONE_STEP: Nanos = 15 * MINUTE;

@@ -11,8 +11,9 @@ use super::super::text_file::TextFile;
 use super::survey::Content;
 use super::{PlacedFile, ReadPlanner, merged};
 use crate::event::{NO_TIME, Nanos, SECOND, unix_now};
-use crate::input::backlog_limit::{Dependence, Outline, OutlinedRecord};
+use crate::input::backlog_limit::{Outline, OutlinedRecord};
 use crate::input::decode::{Framing, PrefixNaming};
+use crate::skipping::Dependence;
 use crate::telemetry::TimeExtent;
 
 /// By the engine's times, no line joins a record after a longer pause.
@@ -264,10 +265,10 @@ impl<'a> Margins<'a> {
                     .map(|next| next.position.saturating_sub(record.position) as usize),
             };
             let text = &rest[..length.unwrap_or(rest.len())];
-            let framing = self.planner.format.framing;
+            let parts = self.planner.format.framing.line_parts();
             !record.is_exported
-                && limit.search().is_none_or(|words| words.may_match(text, framing))
-                && limit.parser.call_search().is_none_or(|calls| calls.may_match(text, framing))
+                && limit.search().is_none_or(|words| words.may_match(text, parts))
+                && limit.parser.call_search().is_none_or(|calls| calls.may_match(text, parts))
         };
         limit.need.dependence > Dependence::Text && touched.iter().any(is_dependent)
     }

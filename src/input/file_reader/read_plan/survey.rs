@@ -10,13 +10,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use super::super::open_file::SNIFF_BYTES;
 use super::super::text_file::{TextFile, decode_stream};
 use super::{LogFile, ReadPlanner};
-use crate::input::backlog_limit::Dependence;
 use crate::input::block_index::{self, IndexLookup, IndexedBlock};
-use crate::input::block_search::{BlockSearch, OVERLAP};
 use crate::input::decode::{Framing, PrefixLayout};
 use crate::lexer::export_line::exported_time;
-use crate::lexer::search_terms::SearchTerms;
 use crate::lexer::timestamp::parse_rfc3339;
+use crate::skipping::Dependence;
+use crate::skipping::SearchTerms;
+use crate::skipping::block_search::{BlockSearch, OVERLAP};
 
 /// More threads would only wait for memory, and each holds a block.
 const MAX_THREADS: usize = 8;
@@ -178,7 +178,7 @@ impl ReadPlanner<'_> {
         for block in blocks.iter_mut().take_while(|_| !*self.limit.shutdown.borrow()) {
             if self.limit.need.overlaps(block.summary.times) {
                 let length = text.read_at(offset, block.summary.text_bytes as usize, &mut bytes).ok()?;
-                block.may_match = search.may_match(&bytes, self.format.framing);
+                block.may_match = search.may_match(&bytes, self.format.framing.line_parts());
                 self.progress.read.passed.add(length as u64);
             }
             offset += u64::from(block.summary.text_bytes);
@@ -202,7 +202,7 @@ impl ReadPlanner<'_> {
             let start = at.saturating_sub(OVERLAP as u64);
             at = range.end.min(at + self.block_bytes());
             text.read_at(start, (at - start) as usize, &mut block).ok()?;
-            if !search.may_match(&block, self.format.framing) {
+            if !search.may_match(&block, self.format.framing.line_parts()) {
                 hits_in_a_row = 0;
                 continue;
             }
@@ -225,7 +225,8 @@ impl ReadPlanner<'_> {
         let step = 2 * OVERLAP;
         let parts =
             (0..block.len()).step_by(step).map(|start| start..block.len().min(start + step + OVERLAP));
-        let mut hits = parts.filter(|part| search.may_match(&block[part.clone()], self.format.framing));
+        let mut hits =
+            parts.filter(|part| search.may_match(&block[part.clone()], self.format.framing.line_parts()));
         hits.next()
             .map_or(0..block.len(), |first| first.start..hits.next_back().map_or(first.end, |last| last.end))
     }
@@ -245,7 +246,7 @@ impl ReadPlanner<'_> {
 
             length += more;
             self.progress.read.passed.add(more);
-            if search.may_match(&block, self.format.framing) {
+            if search.may_match(&block, self.format.framing.line_parts()) {
                 hits.push(length - block.len() as u64..length);
             }
             if hits.len() as u64 >= MAX_DENSE_HITS.max(length / self.safe_margin())

@@ -11,6 +11,7 @@ use super::{PartitionState, Tail, TailContext};
 use crate::event::Identity;
 use crate::input::backlog_limit::SKIPPED_RECORDS;
 use crate::input::decode::{Framing, PrefixLayout, PrefixNaming};
+use crate::skipping::{LogOrder, TimeSearch};
 
 /// Trials over this fraction of a log cost about as much as a search of all of it.
 const SEARCH_SPEEDUP: u64 = 64;
@@ -33,8 +34,16 @@ impl Tail {
         let identity = if is_container { Identity::Container } else { Identity::File };
         let search =
             StartSearch { log: &log, limit: &limit, format, identity, progress: cx.sender.progress() };
-        // An archive is not in time order, so its index decides.
-        let (start, end) = if cx.once && is_export(&mut first) { (None, None) } else { search.by_time() };
+        let order = match format.framing {
+            _ if is_container => LogOrder::Engine,
+            Framing::Docker | Framing::Cri => LogOrder::CopyOfEngine,
+            // An archive is not in time order, so its index decides.
+            Framing::Lines(_) if cx.once && is_export(&mut first) => LogOrder::Mixed,
+            Framing::Lines(PrefixLayout { naming: PrefixNaming::None, .. }) => LogOrder::Text,
+            // Tools that prefix names print one container's backlog after another's.
+            Framing::Lines(_) => LogOrder::Mixed,
+        };
+        let (start, end) = search.by_time(TimeSearch::decide(&limit.need, order));
 
         // Beyond half of the text, a single read of everything is cheaper than trials.
         let rest = log.size() - start.unwrap_or(0);

@@ -17,11 +17,11 @@ use fearless_simd::{Level, Simd, dispatch, prelude::*, u8x64};
 use memchr::{memchr, memchr_iter, memmem};
 use regex::bytes::Regex;
 
-use super::decode::Framing;
+use super::Word;
+use super::requirement::ASCII_VARIANTS;
 use crate::lexer::ansi::{self, ESC};
 use crate::lexer::escape::unescape_into;
 use crate::lexer::json;
-use crate::lexer::search_terms::{ASCII_VARIANTS, Word};
 use wrapped::WrappedWords;
 
 /// The bytes of the previous block that a block must start with, so that a word and its disguises are in one of them.
@@ -29,6 +29,19 @@ pub const OVERLAP: usize = 4096;
 
 /// The bytes at the end of a line's part that may belong to an escape or a colour code.
 const SPLIT_REACH: usize = 64;
+
+/// How a log has the parts of a line that the container engine has split.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LineParts {
+    /// As json-file records, of which only the last has a line end.
+    JsonFile,
+    /// As CRI records with the tag `P`.
+    Cri,
+    /// In one line, each behind its time, as `docker logs -t` prints them.
+    Timed,
+    /// It has none.
+    Whole,
+}
 
 /// A search for any of several words.
 #[derive(Debug)]
@@ -51,8 +64,8 @@ impl BlockSearch {
     }
 
     /// Whether a record that has text in the block may have a word. The block may start and end within lines.
-    pub fn may_match(&self, block: &[u8], format: Framing) -> bool {
-        if self.has_word(block) || self.may_be_split(block, format) {
+    pub fn may_match(&self, block: &[u8], parts: LineParts) -> bool {
+        if self.has_word(block) || self.may_be_split(block, parts) {
             return true;
         }
 
@@ -71,19 +84,17 @@ impl BlockSearch {
     }
 
     /// Whether a word may continue in the next part of a line.
-    fn may_be_split(&self, block: &[u8], format: Framing) -> bool {
-        match format {
-            Framing::Docker => self.has_split_json(block),
-            Framing::Cri => memmem::find_iter(block, b" P").any(|at| {
+    fn may_be_split(&self, block: &[u8], parts: LineParts) -> bool {
+        match parts {
+            LineParts::JsonFile => self.has_split_json(block),
+            LineParts::Cri => memmem::find_iter(block, b" P").any(|at| {
                 let is_part = block[..at].ends_with(b"stdout") || block[..at].ends_with(b"stderr");
                 is_part
                     && memchr(b'\n', &block[at..])
                         .is_none_or(|length| self.may_continue(&block[at..at + length]))
             }),
-            // `docker logs -t` repeats the time within a long line.
-            Framing::Lines(layout) => {
-                layout.timed && block.chunks_exact(OVERLAP).any(|part| memchr(b'\n', part).is_none())
-            }
+            LineParts::Timed => block.chunks_exact(OVERLAP).any(|part| memchr(b'\n', part).is_none()),
+            LineParts::Whole => false,
         }
     }
 
@@ -286,11 +297,11 @@ fn push_unicode_escape<'t>(text: &'t [u8], out: &mut Vec<u8>) -> &'t [u8] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::lexer::search_terms::SearchTerms;
+    use crate::skipping::Requirement;
 
     #[test]
     fn a_word_is_found_in_every_disguise_and_its_mere_pieces_are_not() {
-        let text = Framing::Lines(Default::default());
+        let text = LineParts::Whole;
         let long = "x".repeat(16_000);
         let docker = |log: &str| format!("{{\"log\":\"{long}{log}\",\"stream\":\"stdout\",\"time\":\"\"}}\n");
         for (pattern, block, format, expected) in [
@@ -309,12 +320,14 @@ mod tests {
             ("zeppelin", r#"{"MESSAGE":[122]}"#.to_owned(), text, true),
             ("zeppelin is up", "zep a.py:1\n         pelin  \n         is up".to_owned(), text, true),
             ("zeppelin is up", "zep a.py:1\n         is up".to_owned(), text, false),
-            ("zeppelin", docker("zep"), Framing::Docker, true),
-            ("zeppelin", docker("zap") + &docker(r"zep\n"), Framing::Docker, false),
-            ("zeppelin", format!("0 stderr P {long}z\n"), Framing::Cri, true),
-            ("zeppelin", format!("0 stderr P {long}\n0 stderr F z\n"), Framing::Cri, false),
+            ("zeppelin", docker("zep"), LineParts::JsonFile, true),
+            ("zeppelin", docker("zap") + &docker(r"zep\n"), LineParts::JsonFile, false),
+            ("zeppelin", format!("0 stderr P {long}z\n"), LineParts::Cri, true),
+            ("zeppelin", format!("0 stderr P {long}\n0 stderr F z\n"), LineParts::Cri, false),
         ] {
-            let search = BlockSearch::new(SearchTerms::of_pattern(pattern).rarest_words().unwrap()).unwrap();
+            let search =
+                BlockSearch::new(Requirement::of_pattern(pattern).to_terms().rarest_words().unwrap())
+                    .unwrap();
             // Every place in a vector, and after the last one.
             for padding in (0..80).map(|length| " ".repeat(length)) {
                 let block = format!("{padding}{block}{padding}");
@@ -330,7 +343,7 @@ mod tests {
 
     #[test]
     fn the_escapes_of_a_words_characters_are_disguises_and_no_others() {
-        let disguises = Disguises::new(&SearchTerms::of_pattern("j<o=ző").rarest_words().unwrap());
+        let disguises = Disguises::new(&Requirement::of_pattern("j<o=ző").to_terms().rarest_words().unwrap());
         for letter in '\0'..'\u{200}' {
             let unit = u32::from(letter);
             for escape in [format!("\\u{unit:04x}"), format!("\\u{unit:04X}")] {

@@ -1,10 +1,9 @@
 //! The words and servers without which no record is selected, so that a reader can skip the blocks that lack them.
 //!
-//! Unlike the literals of predicate pushdown, they come from the user's conditions alone, and describe decoded text.
+//! Unlike the literals of the prefilter, they describe decoded text, and no stage adds to them.
 
-use regex_syntax::hir::{Class, Hir, HirKind};
-
-use super::windows_1252;
+use super::requirement::{Requirement, fold};
+use crate::lexer::windows_1252;
 
 /// Shorter words occur in nearly every block.
 const MIN_WORD_BYTES: usize = 3;
@@ -52,12 +51,6 @@ impl SearchTerms {
         };
         let to_clause = |piece: &str| vec![SearchTerm::Word(Word { text: piece.to_owned(), ignores_case })];
         SearchTerms { clauses: pieces.filter(is_word).map(to_clause).collect() }
-    }
-
-    /// The terms of the records in which a regular expression matches.
-    pub fn of_pattern(pattern: &str) -> SearchTerms {
-        let parsed = regex_syntax::ParserBuilder::new().utf8(false).build().parse(pattern);
-        parsed.map(|hir| SearchTerms::of_hir(&hir)).unwrap_or_default()
     }
 
     /// The terms of one deployment's records.
@@ -118,49 +111,21 @@ impl SearchTerms {
             .map(|term| if let SearchTerm::Word(word) = term { Some(word.clone()) } else { None })
             .collect()
     }
+}
 
-    fn of_hir(hir: &Hir) -> SearchTerms {
-        match hir.kind() {
-            HirKind::Literal(literal) => SearchTerms::of_text(&String::from_utf8_lossy(&literal.0), false),
-            HirKind::Capture(capture) => SearchTerms::of_hir(&capture.sub),
-            HirKind::Repetition(repetition) if repetition.min > 0 => SearchTerms::of_hir(&repetition.sub),
-            HirKind::Alternation(parts) => SearchTerms::any(parts.iter().map(SearchTerms::of_hir)),
-            HirKind::Concat(parts) => {
-                let runs = parts.chunk_by(|a, b| spelling(a).is_some() && spelling(b).is_some());
-                SearchTerms::all(runs.map(|run| match run.iter().map(spelling).collect::<Option<String>>() {
-                    Some(text) => SearchTerms::of_text(
-                        &text,
-                        run.iter().any(|part| matches!(part.kind(), HirKind::Class(_))),
-                    ),
-                    None => SearchTerms::of_hir(&run[0]),
-                }))
-            }
-            HirKind::Empty | HirKind::Class(_) | HirKind::Look(_) | HirKind::Repetition(_) => {
-                SearchTerms::default()
-            }
+impl Requirement {
+    /// The terms that every selected record has.
+    pub fn to_terms(&self) -> SearchTerms {
+        match self {
+            Requirement::All(parts) => SearchTerms::all(parts.iter().map(Requirement::to_terms)),
+            Requirement::Any(parts) => SearchTerms::any(parts.iter().map(Requirement::to_terms)),
+            Requirement::Text(spelling) => SearchTerms::of_text(&spelling.to_text(), spelling.ignores_case()),
+            Requirement::Pattern { parts, .. } => parts.to_terms(),
+            Requirement::Server(name) => SearchTerms::of_server(name),
+            // A level has too many spellings for a search.
+            Requirement::Level(_) | Requirement::Stage(_) | Requirement::Unknown(_) => SearchTerms::default(),
         }
     }
-}
-
-/// The text of a literal, or the letter of a class that has one ASCII letter in any case.
-fn spelling(hir: &Hir) -> Option<String> {
-    let class = match hir.kind() {
-        HirKind::Literal(literal) => return Some(String::from_utf8_lossy(&literal.0).into_owned()),
-        HirKind::Class(Class::Unicode(class)) => class.clone(),
-        HirKind::Class(Class::Bytes(class)) => class.to_unicode_class()?,
-        _ => return None,
-    };
-    let mut letters = class.iter().flat_map(|range| range.start()..=range.end()).map(fold);
-    let first = letters.next().filter(char::is_ascii_alphabetic)?;
-    letters.all(|letter| letter == first).then(|| first.to_string())
-}
-
-/// The letters outside ASCII that `(?i)` takes for ASCII ones: the long s and the Kelvin sign.
-pub const ASCII_VARIANTS: [(char, char); 2] = [('\u{17f}', 's'), ('\u{212a}', 'k')];
-
-fn fold(letter: char) -> char {
-    let variant = ASCII_VARIANTS.iter().find(|(variant, _)| *variant == letter);
-    variant.map_or(letter.to_ascii_lowercase(), |(_, ascii)| *ascii)
 }
 
 /// Whether a log has a character of a record as UTF-8 or as a Unicode escape, and mcpp never adds it.
@@ -195,7 +160,7 @@ mod tests {
             (r"größere|\*\*\*\*", ""),
             ("连接失败", "连接失败"),
         ] {
-            let words = SearchTerms::of_pattern(pattern).rarest_words().unwrap_or_default();
+            let words = Requirement::of_pattern(pattern).to_terms().rarest_words().unwrap_or_default();
             let show = |word: &Word| format!("{}{}", if word.ignores_case { "~" } else { "" }, word.text);
             assert_eq!(Vec::from_iter(words.iter().map(show)).join(","), expected, "{pattern}");
         }

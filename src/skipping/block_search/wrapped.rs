@@ -5,7 +5,7 @@
 
 use fearless_simd::{Level, Simd, dispatch, prelude::*, u8x64};
 
-use crate::lexer::search_terms::Word;
+use crate::skipping::Word;
 
 /// The words of a search, in lower case.
 #[derive(Debug)]

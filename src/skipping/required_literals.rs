@@ -9,13 +9,14 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use regex_syntax::hir::Hir;
-use regex_syntax::hir::literal::{ExtractKind, Extractor, Seq};
-
+use super::requirement::{Case, Letter, Requirement, Spelling};
 use crate::event::Level;
 
 /// Minimum literal length. Shorter literals occur in nearly every batch.
 const MIN_LITERAL_LEN: usize = 3;
+
+/// The most letters of a literal that may have either case. Each doubles the number of texts to search for.
+const MAX_FREE_LETTERS: usize = 4;
 
 /// A record is relevant only if it contains one of the texts or has one of the levels.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,18 +27,90 @@ pub struct RequiredLiterals {
     pub levels: BTreeSet<Level>,
 }
 
-impl RequiredLiterals {
-    /// Derives the literal for a required text: its longest substring that no encoder escapes.
-    pub fn text(text: &[u8]) -> Option<RequiredLiterals> {
-        let safe = |b: &u8| b.is_ascii_alphanumeric() || b" _-.:,;=()[]{}#@!?*+|~^%$".contains(b);
-        let piece = text.split(|b| !safe(b)).max_by_key(|piece| piece.len())?;
+impl Requirement {
+    /// The literals of which every selected record has one, or the reason why there are none.
+    pub fn to_literals(&self) -> Result<RequiredLiterals, String> {
+        match self {
+            Requirement::All(parts) => most_selective(parts),
+            Requirement::Any(parts) => {
+                let mut all = RequiredLiterals::default();
+                for part in parts {
+                    all.or(&part.to_literals()?);
+                }
+                Ok(all)
+            }
+            Requirement::Text(spelling) => RequiredLiterals::of_spelling(spelling)
+                .ok_or_else(|| format!("\"{}\" is too short, or may be escaped", spelling.to_text())),
+            Requirement::Pattern { source, parts } => {
+                parts.to_literals().map_err(|_| format!("no literal is in every match of `{source}`"))
+            }
+            Requirement::Level(levels) => Ok(RequiredLiterals::levels(levels.iter().copied())),
+            Requirement::Stage(literals) => Ok(literals.clone()),
+            Requirement::Server(_) => Err(String::new()),
+            Requirement::Unknown(reason) => Err(reason.clone()),
+        }
+    }
+}
+
+/// The best literals of several requirements that all hold.
+fn most_selective(parts: &[Requirement]) -> Result<RequiredLiterals, String> {
+    let mut best: Option<RequiredLiterals> = None;
+    let mut reasons = Vec::new();
+    for part in parts {
+        match part.to_literals() {
+            Ok(found) if best.as_ref().is_none_or(|old| old.selectivity() < found.selectivity()) => {
+                best = Some(found);
+            }
+            Err(reason) if !reason.is_empty() => reasons.push(reason),
+            Ok(_) | Err(_) => {}
+        }
+    }
+    best.ok_or_else(|| reasons.join("; "))
+}
+
+/// The longest run of letters that no encoder escapes, and of which few may have either case.
+fn longest_searchable(letters: &[Letter]) -> &[Letter] {
+    let mut longest = &letters[..0];
+    let mut start = 0;
+    let mut free_letters = 0;
+    for (at, letter) in letters.iter().enumerate() {
+        let is_verbatim =
+            letter.sign.is_ascii_alphanumeric() || " _-.:,;=()[]{}#@!?*+|~^%$".contains(letter.sign);
+        if !is_verbatim || letter.case == Case::Unicode {
+            start = at + 1;
+            free_letters = 0;
+            continue;
+        }
+
+        free_letters += usize::from(letter.case == Case::Ascii);
         // Leading and trailing spaces may be line breaks in the raw text.
-        let piece = piece.trim_ascii();
-        if piece.len() < MIN_LITERAL_LEN {
+        while start <= at && (free_letters > MAX_FREE_LETTERS || letters[start].sign == ' ') {
+            free_letters -= usize::from(letters[start].case == Case::Ascii);
+            start += 1;
+        }
+        if letter.sign != ' ' && at + 1 - start >= longest.len() {
+            longest = &letters[start..=at];
+        }
+    }
+    longest
+}
+
+impl RequiredLiterals {
+    /// Every way to write the longest searchable part of a text.
+    fn of_spelling(spelling: &Spelling) -> Option<RequiredLiterals> {
+        let letters = longest_searchable(&spelling.0);
+        if letters.len() < MIN_LITERAL_LEN {
             return None;
         }
-        let piece = std::str::from_utf8(piece).ok()?;
-        Some(RequiredLiterals { texts: BTreeSet::from([piece.into()]), levels: BTreeSet::new() })
+
+        let mut texts = vec![String::new()];
+        for letter in letters {
+            let mut capitalised = if letter.case == Case::Ascii { texts.clone() } else { Vec::new() };
+            capitalised.iter_mut().for_each(|text| text.push(letter.sign.to_ascii_uppercase()));
+            texts.iter_mut().for_each(|text| text.push(letter.sign));
+            texts.extend(capitalised);
+        }
+        Some(RequiredLiterals { texts: texts.into_iter().map(Box::from).collect(), levels: BTreeSet::new() })
     }
 
     /// Requires one of these texts.
@@ -62,7 +135,7 @@ impl RequiredLiterals {
     }
 
     /// Estimates how rare the literals are. If two sets are both required, the one with the higher score is searched.
-    pub fn selectivity(&self) -> usize {
+    fn selectivity(&self) -> usize {
         // A level has many spellings; any text is better.
         if !self.levels.is_empty() {
             return 0;
@@ -105,60 +178,6 @@ pub enum PushdownHint {
     Drops(Result<RequiredLiterals, String>),
 }
 
-/// Returns the required literals of a regular expression: every match contains one of them.
-pub fn pattern_literals(pattern: &str) -> Result<RequiredLiterals, String> {
-    let hir =
-        regex_syntax::ParserBuilder::new().utf8(false).build().parse(pattern).map_err(|e| e.to_string())?;
-    let why = || format!("no literal is in every match of `{pattern}`");
-    hir_literals(&hir).ok_or_else(why)
-}
-
-/// Returns the most selective of the prefix, suffix and inner literals.
-fn hir_literals(hir: &Hir) -> Option<RequiredLiterals> {
-    use regex_syntax::hir::HirKind;
-    let mut best: Option<RequiredLiterals> = None;
-    let mut offer = |found: Option<RequiredLiterals>| {
-        if let Some(found) = found
-            && best.as_ref().is_none_or(|old| old.selectivity() < found.selectivity())
-        {
-            best = Some(found);
-        }
-    };
-    for kind in [ExtractKind::Prefix, ExtractKind::Suffix] {
-        offer(sequence_literals(&Extractor::new().kind(kind).extract(hir)));
-    }
-    match hir.kind() {
-        HirKind::Concat(parts) => {
-            for part in parts {
-                offer(hir_literals(part));
-            }
-        }
-        HirKind::Alternation(parts) => {
-            let mut all = RequiredLiterals::default();
-            let mut whole = true;
-            for part in parts {
-                match hir_literals(part) {
-                    Some(found) => all.or(&found),
-                    None => whole = false,
-                }
-            }
-            offer((whole && !all.is_empty()).then_some(all));
-        }
-        HirKind::Capture(capture) => offer(hir_literals(&capture.sub)),
-        HirKind::Repetition(repetition) if repetition.min > 0 => offer(hir_literals(&repetition.sub)),
-        _ => {}
-    }
-    best
-}
-
-fn sequence_literals(sequence: &Seq) -> Option<RequiredLiterals> {
-    let mut all = RequiredLiterals::default();
-    for literal in sequence.literals()? {
-        all.or(&RequiredLiterals::text(literal.as_bytes())?);
-    }
-    (!all.is_empty()).then_some(all)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -173,9 +192,17 @@ mod tests {
             ("a", None),
             ("", None),
         ] {
-            let found = RequiredLiterals::text(text.as_bytes());
+            let found = Requirement::of_text(text.as_bytes()).to_literals().ok();
             let found = found.as_ref().and_then(|needles| needles.texts.first()).map(|text| &**text);
             assert_eq!(found, needle, "{text}");
         }
+    }
+
+    #[test]
+    fn a_letter_in_any_case_gives_a_literal_for_each() {
+        let texts = |pattern| Requirement::of_pattern(pattern).to_literals().unwrap_or_default().texts;
+        assert_eq!(texts("[Tt]imeout"), RequiredLiterals::texts(&["Timeout", "timeout"]).texts);
+        assert_eq!(texts("(?i)timeout").len(), 1 << MAX_FREE_LETTERS);
+        assert_eq!(texts("(?i)disks").len(), 0);
     }
 }
