@@ -213,6 +213,11 @@ pub trait DynScan: Send + Sync {
     fn new_state(&self) -> Box<dyn DynStageState>;
     /// See [`StageState::restore`].
     fn restore(&self, saved: &Value) -> Result<Box<dyn DynStageState>, String>;
+    /// Whether it has a state that is saved as `null`. The checkpoint omits that, so the stage can be added or changed
+    /// as freely as a [`Map`].
+    fn may_have_no_state(&self) -> bool {
+        self.restore(&Value::Null).is_ok()
+    }
     /// See [`Scan::apply`].
     fn apply(&self, state: &mut dyn DynStageState, batch: &mut Batch, now: Nanos);
     /// See [`Scan::flush`].

@@ -426,6 +426,9 @@ fn check_restorable(partition: &SavedPartition, stages: &[&PlannedStage]) -> Res
         let Stage::Scan(stage) = &planned.stage else { continue };
         keys.push(&planned.key);
         let Some((_, saved)) = memory.iter().find(|(key, _)| *key == planned.key) else {
+            if stage.may_have_no_state() {
+                continue;
+            }
             return Err(format!("stage {} is new or has new settings", planned.kind));
         };
         stage.restore(saved).map_err(|why| format!("stage {}: {why}", planned.kind))?;

@@ -204,7 +204,7 @@ impl PartitionState {
                     stage.new_state()
                 }
                 None => {
-                    if saved.is_some_and(|s| !s.is_beginning()) {
+                    if saved.is_some_and(|s| !s.is_beginning()) && !stage.may_have_no_state() {
                         warn(&planned.key, "the stage is new or has new settings".to_owned());
                     }
                     stage.new_state()
@@ -358,8 +358,10 @@ impl PartitionState {
         let paths = std::iter::once(&shared.stages).chain(shared.branches.iter().map(|b| &b.stages));
         for (stages, path_states) in paths.zip(&self.stages.states) {
             for (planned, state) in stages.iter().zip(path_states) {
-                if let Some(state) = state {
-                    states.push((&planned.key, state.save_text()));
+                if let Some(text) = state.as_ref().map(|state| state.save_text())
+                    && text.get() != "null"
+                {
+                    states.push((&planned.key, text));
                 }
             }
         }

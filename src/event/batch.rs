@@ -26,6 +26,7 @@ use super::time::{NO_TIME, Nanos};
 use super::tool_calls::ToolCallCoverage;
 use super::value::{Cell, Column, Constant, Cursor, Value};
 use crate::lexer::date_order::DateOrders;
+use crate::lexer::level::LevelScales;
 
 pub use inner_lines::InnerLines;
 use memchr::memmem;
@@ -204,6 +205,8 @@ pub struct Batch {
     pub unicode_escapes: bool,
     /// The orders of day and month that a sample of the input allows.
     pub date_orders: DateOrders,
+    /// The scales of levels, as far as `parse` has read the partition.
+    pub level_scales: LevelScales,
     /// Prefilter matches in the buffer.
     pub hits: PrefilterHits,
     /// Whether `mcpp tap` is watching. Predicate pushdown is then off, so that every stage shows its whole output.
@@ -242,6 +245,7 @@ impl Batch {
             epoch: 0,
             unicode_escapes: true,
             date_orders: DateOrders::ANY,
+            level_scales: LevelScales::default(),
             hits: PrefilterHits::default(),
             is_tapped: false,
             calls: Vec::new(),
@@ -269,6 +273,7 @@ impl Batch {
         (self.previous_time, self.watermark, self.unconfirmed_times) = (NO_TIME, NO_TIME, [Nanos::MAX; 3]);
         self.unicode_escapes = true;
         self.date_orders = DateOrders::ANY;
+        self.level_scales = LevelScales::default();
         self.hits.clear();
         self.calls.clear();
         self.counts = BatchCounts::default();

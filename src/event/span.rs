@@ -206,6 +206,16 @@ impl Text {
         TextView([&self.buf.bytes, &self.side])
     }
 
+    /// Whether the unescaped text of a span may have a CR.
+    pub fn may_have_carriage_return(&self, span: Span) -> bool {
+        let stored = self.stored(span);
+        if span.is_escaped() {
+            memchr::memchr_iter(b'\\', stored).any(|at| stored.get(at + 1) == Some(&b'r'))
+        } else {
+            memchr::memchr(b'\r', stored).is_some()
+        }
+    }
+
     /// The unescaped bytes of a span. Uses `scratch` only if there are escapes.
     pub fn plain<'a>(&'a self, span: Span, scratch: &'a mut Vec<u8>) -> &'a [u8] {
         let stored = self.stored(span);

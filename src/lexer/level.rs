@@ -105,6 +105,15 @@ impl Levels {
     }
 }
 
+/// The scales of the digits that a partition's logs have had for levels.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct LevelScales {
+    /// A log has shown syslog's scale.
+    pub has_syslog: bool,
+    /// A log has not, so the levels of its digits are guesses.
+    pub has_guessed: bool,
+}
+
 impl fmt::Display for Level {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(self.as_str())

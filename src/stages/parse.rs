@@ -12,6 +12,7 @@ mod custom_pattern;
 pub mod formats;
 mod interleaved;
 mod json;
+mod level_scale;
 mod line_prefix;
 mod line_shape;
 mod literal_filter;
@@ -44,8 +45,8 @@ use crate::event::time_resolution::{DefaultZone, ZoneState, ZoneUse, resolve};
 use crate::event::{
     Batch, Field, FlushReason, Level, Levels, NO_TIME, Nanos, Presence, RowFlags, Schema, Wrapping,
 };
-use crate::skipping::RequiredLiterals;
 use crate::lexer::date_order::DateOrders;
+use crate::skipping::RequiredLiterals;
 use custom_pattern::{PatternError, PatternRule};
 use multiline::{MultilineBatch, MultilineScratch};
 use settings::ParseFormat;
@@ -288,12 +289,13 @@ impl Parse {
     }
 
     /// Completes the parsed rows from `first` on with what surrounded their lines.
-    fn add_envelopes(&self, state: &ParseState, batch: &mut Batch, first: usize) {
+    fn add_envelopes(&self, state: &mut ParseState, batch: &mut Batch, first: usize) {
         if self.unwrap.is_some() {
             let date_orders = self.date_order.unwrap_or(batch.date_orders);
-            unwrap::merge(&state.unwrap, batch, first, self.zone, date_orders);
+            unwrap::merge(&state.unwrap, &mut state.envelope_scale, batch, first, self.zone, date_orders);
         }
         restore_envelopes(batch, first);
+        batch.level_scales = state.level_scales();
     }
 }
 

@@ -18,8 +18,8 @@ use crate::config::{Diags, Settings};
 use crate::event::field::FILE;
 use crate::event::pod::pod_fields;
 use crate::event::{Batch, DynStageState, EventKey, Field, FieldDemand, FlushReason, NO_TIME, Nanos, Schema};
-use crate::skipping::{PushdownHint, RequiredLiterals, StageLiterals};
 use crate::expr::{EvalScratch, Expr};
+use crate::skipping::{PushdownHint, RequiredLiterals, StageLiterals};
 use hidden_rows::HiddenRows;
 
 /// `when`. Built without nested stages, as beside a sink, it is a filter.
@@ -234,6 +234,9 @@ impl DynStageState for WhenState {
     }
 
     fn save(&self) -> Value {
-        self.0.iter().map(|state| state.as_ref().map_or(Value::Null, |state| state.save())).collect()
+        let saved = Vec::from_iter(
+            self.0.iter().map(|state| state.as_ref().map_or(Value::Null, |state| state.save())),
+        );
+        if saved.iter().all(Value::is_null) { Value::Null } else { Value::Array(saved) }
     }
 }

@@ -19,6 +19,7 @@ use crate::event::json::{self, JsonMember, JsonType};
 use crate::event::{Batch, Cell, ErrorClass, Identity, Level, Levels, RecordField, Row, Span, Text, Value};
 
 use super::formats::LineTime;
+use super::level_scale::LevelScale;
 use crate::lexer::client_entry::ClientEntry;
 use crate::lexer::key_value::is_number;
 use crate::lexer::short_text::{BLOCK, is_utf8};
@@ -69,6 +70,8 @@ pub struct JsonReader {
     inner: Vec<JsonMember>,
     iso: TimeReader,
     shapes: ShapeCache,
+    /// The scale of the log that the next record is from.
+    pub scale: LevelScale,
     /// Tool name, call, error and duration of the last exported record that had tool fields.
     pub tool: [Cell; 4],
 }
@@ -185,7 +188,7 @@ impl JsonReader {
                 KeyRole::Level(rank)
                     if rank < level && (rank < LETTER_RANK || m.kind == JsonType::String) =>
                 {
-                    if let Some((found, level_member)) = read_level(text, m) {
+                    if let Some((found, level_member)) = read_level(text, m, self.scale) {
                         (level, doc.level, picked.level) = (rank, Some(found), at);
                         doc.extra.level_text = scalar(span, level_member);
                     }
@@ -206,7 +209,7 @@ impl JsonReader {
                     (message, doc.message, picked.message) = (5, Some(scalar(span, *m)), at);
                 }
                 KeyRole::Log if m.kind == JsonType::Object => {
-                    read_log(text, span, *m, &mut self.inner, &mut self.iso, doc);
+                    read_log(text, span, *m, &mut self.inner, &mut self.iso, self.scale, doc);
                 }
                 KeyRole::Properties if m.kind == JsonType::Object => read_properties(text, span, *m, doc),
                 KeyRole::Fields if m.kind == JsonType::Object => picked.fields = at,
@@ -337,7 +340,7 @@ impl JsonReader {
                 continue;
             }
             if at == picked.record {
-                read_record(batch.text.stored(span), span, *m, &mut self.inner, doc);
+                read_record(batch.text.stored(span), span, *m, &mut self.inner, self.scale, doc);
             }
             push_pair(&mut batch.pairs, span, *m, batch.text.stored(span));
         }
@@ -496,16 +499,16 @@ pub fn push_members(batch: &mut Batch, span: Span) -> Option<(u32, u16)> {
 
 /// Returns the level and the member that contains it. For an object, that is its `name`.
 #[inline(always)]
-fn read_level(text: &[u8], m: &JsonMember) -> Option<(Level, JsonMember)> {
+fn read_level(text: &[u8], m: &JsonMember, scale: LevelScale) -> Option<(Level, JsonMember)> {
     let value = &text[m.value.0..m.value.1];
     let key = || &text[m.key.0..m.key.1];
     let level = match m.kind {
-        JsonType::String => match level_word(&value[1..value.len() - 1], text, key()) {
+        JsonType::String => match level_word(&value[1..value.len() - 1], key(), text, scale) {
             None => return decorated_level(text, m),
             level => level,
         },
         JsonType::Number => match json::parse_number(value) {
-            Value::Int(n) => level_number(n, text, key()),
+            Value::Int(n) => scale.level_of(n, key(), text),
             _ => None,
         },
         JsonType::Object => {
@@ -515,7 +518,7 @@ fn read_level(text: &[u8], m: &JsonMember) -> Option<(Level, JsonMember)> {
                     name = Some(shift(inner, m.value.0));
                 }
             });
-            return read_level(text, &name?);
+            return read_level(text, &name?, scale);
         }
         _ => None,
     };
@@ -538,33 +541,12 @@ fn decorated_level(text: &[u8], m: &JsonMember) -> Option<(Level, JsonMember)> {
     };
     let start = skip_decoration(m.value.0 + 1)?;
     let stop = start + text[start..end].iter().take_while(|b| b.is_ascii_alphabetic()).count();
-    let level = level_word(&text[start..stop], text, b"")?;
+    let level = level_word(&text[start..stop], b"", text, LevelScale::default())?;
     (skip_decoration(stop)? == end).then_some((level, JsonMember { value: (start - 1, stop + 1), ..*m }))
 }
 
-/// Syslog counts from 0 to 7 (so do GELF and journald), pino and bunyan from 10 to 60.
-///
-/// Many loggers count upwards from 0 instead, and a `priority` may be the application's own. So the three numbers that
-/// syslog has for fatal records need a sign of it in the `record`. Without one, 2 may be INFO or WARN.
-fn level_number(n: i64, record: &[u8], key: &[u8]) -> Option<Level> {
-    let has = |text: &[u8], word: &str| {
-        text.windows(word.len()).any(|part| part.eq_ignore_ascii_case(word.as_bytes()))
-    };
-    let is_syslog =
-        || key == b"PRIORITY" || ["facility", "syslog", "short_message"].iter().any(|word| has(record, word));
-    match n {
-        0..=2 if !is_syslog() => [Level::Debug, Level::Info]
-            .get(n as usize)
-            .copied()
-            .filter(|_| has(key, "level") || key == b"lvl"),
-        0..=7 => Level::from_syslog(n as u8),
-        10..=99 => Level::from_pino(n),
-        _ => None,
-    }
-}
-
 /// `info`, `INFO+2`, `"6"`, Google's `DEFAULT` (none).
-pub(super) fn level_word(word: &[u8], record: &[u8], key: &[u8]) -> Option<Level> {
+pub(super) fn level_word(word: &[u8], key: &[u8], record: &[u8], scale: LevelScale) -> Option<Level> {
     if let Some(level) = Level::parse(word) {
         return Some(level);
     }
@@ -575,6 +557,6 @@ pub(super) fn level_word(word: &[u8], record: &[u8], key: &[u8]) -> Option<Level
         // Elasticsearch.
         b"DEPRECATION" => Some(Level::Warn),
         _ => Level::parse_with_offset(word)
-            .or_else(|| level_number(std::str::from_utf8(word).ok()?.parse().ok()?, record, key)),
+            .or_else(|| scale.level_of(std::str::from_utf8(word).ok()?.parse().ok()?, key, record)),
     }
 }

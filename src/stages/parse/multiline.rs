@@ -480,14 +480,22 @@ impl<'a> MultilineBatch<'a> {
             return self.discard(from, Row { records, ..row });
         }
         let alone = open.lines.is_empty();
-        let zone_state = &mut self.state.slots[slot].zone_state;
+        let stream = &self.state.slots[slot];
+        let zone_state = &stream.zone_state;
         let is_line = alone
             && matches!(state.kind, RecordClass::Text | RecordClass::Complete)
             && open.buffered.as_ref().is_none_or(|held| held.first_len as usize == held.len());
         let has_no_hit = self.prefiltered && open.buffered.as_ref().map_or(!open.hit, |held| held.unseen);
         // Every line must be parsed until a timestamp is known, or if timestamps are incomplete.
         let can_skip = zone_state.warm && !zone_state.partial;
-        if has_no_hit && is_line && can_skip && self.parse.dropped_levels.is_empty() {
+        let may_show_scale = || {
+            let first = open
+                .buffered
+                .as_ref()
+                .map_or_else(|| self.batch.text.stored(open.row.raw), |held| &held.pieces[0]);
+            !stream.scale.is_settled() && first.starts_with(b"{")
+        };
+        if has_no_hit && is_line && can_skip && self.parse.dropped_levels.is_empty() && !may_show_scale() {
             let from = open.input_row;
             let row = open.buffered.take().map_or(open.row, |held| {
                 let OpenRecordState { engine_time, timestamp, key, records, .. } = held;
@@ -517,12 +525,7 @@ impl<'a> MultilineBatch<'a> {
         let single = alone && first == row.raw.len();
         let extra = if single && !(matches!(self.parse.format, ParseFormat::Auto) && state.needs_unwrapping())
         {
-            let cx = RecordContext {
-                format: &self.parse.format,
-                zone: self.parse.zone,
-                has_ansi: true,
-                dropped_levels,
-            };
+            let cx = self.context(slot, true, dropped_levels);
             let zone_state = &mut self.state.slots[slot].zone_state;
             self.scratch.parser.read_line(self.batch, &mut row, zone_state, cx)
         } else {
@@ -530,7 +533,13 @@ impl<'a> MultilineBatch<'a> {
         };
         self.mark_lone_brace(&mut row, &state);
         finish_record(self.batch, &mut row, &state);
-        self.emit(from, row, extra, dropped_levels);
+        self.emit(slot, from, row, extra, dropped_levels);
+    }
+
+    #[inline(always)]
+    fn context(&self, slot: usize, has_ansi: bool, dropped_levels: Levels) -> RecordContext<'a> {
+        let scale = self.state.slots[slot].scale;
+        RecordContext { format: &self.parse.format, zone: self.parse.zone, has_ansi, dropped_levels, scale }
     }
 
     /// Parses a single-line record from this batch.
@@ -543,10 +552,9 @@ impl<'a> MultilineBatch<'a> {
         state: &ContinuationState,
         dropped_levels: Levels,
     ) {
-        let format = &self.parse.format;
-        let cx = RecordContext { format, zone: self.parse.zone, has_ansi: self.has_ansi, dropped_levels };
+        let cx = self.context(slot, self.has_ansi, dropped_levels);
         let zone_state = &mut self.state.slots[slot].zone_state;
-        let extra = match format {
+        let extra = match cx.format {
             ParseFormat::Auto if state.needs_unwrapping() => {
                 self.parse_joined(slot, &mut row, 0, state, dropped_levels)
             }
@@ -560,7 +568,7 @@ impl<'a> MultilineBatch<'a> {
             return;
         }
         finish_record(self.batch, &mut row, state);
-        self.emit(from, row, extra, dropped_levels);
+        self.emit(slot, from, row, extra, dropped_levels);
     }
 
     fn parse_joined(
@@ -571,12 +579,7 @@ impl<'a> MultilineBatch<'a> {
         state: &ContinuationState,
         dropped_levels: Levels,
     ) -> ExtraFields {
-        let cx = RecordContext {
-            format: &self.parse.format,
-            zone: self.parse.zone,
-            has_ansi: true,
-            dropped_levels,
-        };
+        let cx = self.context(slot, true, dropped_levels);
         let raw = row.raw;
         if raw.is_escaped() {
             row.raw = self.batch.text.make_plain(raw);
@@ -591,16 +594,32 @@ impl<'a> MultilineBatch<'a> {
 
     /// Adds an event and its columns to the batch, unless its level is dropped.
     #[inline(always)]
-    fn emit(&mut self, from: u32, row: Row, extra: ExtraFields, dropped_levels: Levels) {
+    fn emit(&mut self, slot: usize, from: u32, row: Row, extra: ExtraFields, dropped_levels: Levels) {
+        self.note_scale(slot, &row, extra);
         self.batch.counts.with_level += u64::from(row.level.is_some());
-        // A reader is told about the records that may be errors: those without a level, or with a digit for it.
-        let is_doubtful = row.level.is_none() || extra.level_text.len() == 1;
-        if dropped_levels.has(row.level) && !(is_doubtful && self.parse.serves_reader) {
+        if dropped_levels.has(row.level) && !(self.parse.serves_reader && self.may_be_misread(&row, extra)) {
             return self.discard(from, row);
         }
         let at = self.batch.rows.len();
         self.push_row(from, row);
         self.set_extra_columns(at, extra);
+    }
+
+    /// Lets a parsed record show the scale of its log's levels.
+    #[inline(always)]
+    fn note_scale(&mut self, slot: usize, row: &Row, extra: ExtraFields) {
+        let scale = self.state.slots[slot].scale;
+        if row.flags.has(RowFlags::JSON) && (extra.level_text.len() == 1 || !scale.is_settled()) {
+            let text = &self.batch.text;
+            self.state.set_scale(slot, scale.after(text.stored(extra.level_text), text.stored(row.raw)));
+        }
+    }
+
+    /// Whether a reader must see a record in order to doubt its level: it has none, a digit, or a line behind a CR.
+    fn may_be_misread(&self, row: &Row, extra: ExtraFields) -> bool {
+        row.level.is_none()
+            || extra.level_text.len() == 1
+            || self.batch.text.may_have_carriage_return(row.raw)
     }
 
     /// Drops an event that no downstream stage needs.
@@ -959,7 +978,9 @@ impl MultilineBatch<'_> {
             return false;
         }
         // Every line must be parsed until a timestamp is known, or if timestamps are incomplete.
-        let can_skip = known.zone_state.warm && !known.zone_state.partial;
+        let can_skip = known.zone_state.warm
+            && !known.zone_state.partial
+            && (line_start != LineStart::Document || known.scale.is_settled());
         let open = &self.scratch.open[slot];
         let is_over = !open.live
             || open.state.as_ref().is_some_and(|state| state.ends_before(line_start == LineStart::Call));
@@ -1079,7 +1100,9 @@ impl MultilineBatch<'_> {
             let mut row = Row { level: None, fields_len: 0, ..before };
             row.flags.clear(RowFlags::PARSED);
             let implausible = self.batch.counts.implausible_times;
-            let extra = self.read_record(&mut row);
+            let slot = self.slot(&row);
+            let extra = self.read_record(slot, &mut row);
+            self.note_scale(slot, &row, extra);
             if !row.flags.has(RowFlags::PARSED) {
                 self.batch.counts.unparsed += 1;
                 continue;
@@ -1100,8 +1123,7 @@ impl MultilineBatch<'_> {
         self.evict();
     }
 
-    fn read_record(&mut self, row: &mut Row) -> ExtraFields {
-        let slot = self.slot(row);
+    fn read_record(&mut self, slot: usize, row: &mut Row) -> ExtraFields {
         let stored = self.batch.text.stored(row.raw);
         // Joined lines are plain text.
         let first = match row.raw.is_escaped() {
@@ -1120,12 +1142,7 @@ impl MultilineBatch<'_> {
         if is_wrapped || first < row.raw.len() {
             return self.parse_joined(slot, row, first, &state, Levels::default());
         }
-        let cx = RecordContext {
-            format: &self.parse.format,
-            zone: self.parse.zone,
-            has_ansi: self.has_ansi,
-            dropped_levels: Levels::default(),
-        };
+        let cx = self.context(slot, self.has_ansi, Levels::default());
         let zone_state = &mut self.state.slots[slot].zone_state;
         self.scratch.parser.read_line(self.batch, row, zone_state, cx)
     }

@@ -17,6 +17,7 @@ use super::continuation::{ContinuationState, RecordClass};
 use super::formats;
 use super::formats::{FieldValue, LineTime, ParsedLine, logfmt};
 use super::json::{ExtraFields, JsonReader, JsonRecord};
+use super::level_scale::LevelScale;
 use super::line_prefix;
 use super::line_shape::{self, trim_end};
 use super::python_rich;
@@ -67,6 +68,8 @@ pub struct RecordContext<'a> {
     pub has_ansi: bool,
     /// Records with these levels are dropped, so only their level and time are parsed.
     pub dropped_levels: Levels,
+    /// The scale of the record's log.
+    pub scale: LevelScale,
 }
 
 impl RecordParser {
@@ -101,6 +104,7 @@ impl RecordParser {
         if stored.first() == Some(&b'{')
             && let ParseFormat::Auto | ParseFormat::Json = cx.format
         {
+            self.json.scale = cx.scale;
             if let Some(doc) = self.json.read_escaped(batch, row, raw, cx.dropped_levels) {
                 return self.apply_document(batch, row, raw, doc, zone_state, cx);
             }
@@ -186,6 +190,7 @@ impl RecordParser {
             ParseFormat::Rule(rule) => return rule.parse(batch, row, span, zone_state, cx.zone),
             ParseFormat::Auto | ParseFormat::Json => {
                 if text.first() == Some(&b'{') && trim_end(text).last() == Some(&b'}') {
+                    self.json.scale = cx.scale;
                     if let Some(doc) = self.json.read(batch, row, span, cx.dropped_levels) {
                         return self.apply_document(batch, row, span, doc, zone_state, cx);
                     }

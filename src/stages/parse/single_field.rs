@@ -1,26 +1,29 @@
 //! `parse: { field: … }`: parses the text of one field.
 //!
-//! * It joins no lines and has no state, so each value is parsed without regard to earlier ones.
+//! * It joins no lines. Earlier values matter only for the scale of the event's level.
 //! * Text that does not have the format leaves the event unchanged and is counted as unparsed.
 
 use std::sync::Arc;
 
+use serde::Deserialize;
+
 use super::Parse;
 use super::json::{ExtraFields, push_members};
+use super::level_scale::LevelScale;
 use super::record::{RecordContext, RecordParser};
 use super::settings::{ParseFormat, ParseOptions};
 use crate::config::{Diags, Settings};
 use crate::event::time_resolution::ZoneState;
 use crate::event::{
-    Batch, Cell, Field, FieldType, Levels, NO_TIME, Presence, RecordField, Row, RowFlags, Schema, Span,
-    Value, json,
+    Batch, Cell, EventKey, Field, FieldType, FlushReason, Levels, NO_TIME, Nanos, Presence, RecordField, Row,
+    RowFlags, Schema, Span, StageState, Value, json,
 };
 use crate::expr::field_refs;
 use crate::expr::json_builder::JsonBuilder;
 use crate::lexer::date_order::DateOrders;
 use crate::stages::fields::field_writer::FieldWriter;
 use crate::stages::fields::record_fields;
-use crate::stages::{Map, Stage};
+use crate::stages::{Scan, Stage};
 use crate::text::template::write_value;
 
 /// The built-in fields that a format may find.
@@ -106,10 +109,34 @@ pub(super) fn build(
     {
         *rule = Arc::new(rule.without_built_in_fields());
     }
-    Some(Stage::Map(Box::new(FieldParse { parse, field, target })))
+    Some(Stage::Scan(Box::new(FieldParse { parse, field, target })))
 }
 
-impl Map for FieldParse {
+/// The scale of the levels in a partition's values.
+#[derive(Clone, Debug, Default)]
+struct FieldScale(LevelScale);
+
+impl StageState for FieldScale {
+    fn pending_keys(&self) -> Vec<EventKey> {
+        Vec::new()
+    }
+
+    fn save(&self) -> serde_json::Value {
+        match self.0 {
+            LevelScale::Unused { .. } => serde_json::Value::Null,
+            scale => serde_json::json!(scale),
+        }
+    }
+
+    fn restore(saved: &serde_json::Value) -> Result<FieldScale, String> {
+        let scale = Option::<LevelScale>::deserialize(saved).map_err(|error| format!("parse: {error}"))?;
+        Ok(FieldScale(scale.unwrap_or_default()))
+    }
+}
+
+impl Scan for FieldParse {
+    type State = FieldScale;
+
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
         field_refs::check_field(self.field.name(), settings.range_at(&["field"]), input, diags);
         let mut schema = input.clone();
@@ -129,15 +156,26 @@ impl Map for FieldParse {
         schema
     }
 
-    fn apply(&self, batch: &mut Batch) {
+    fn new_state(&self) -> FieldScale {
+        FieldScale::default()
+    }
+
+    fn flush(&self, _state: &mut FieldScale, _batch: &mut Batch, _now: Nanos, _reason: FlushReason) {}
+
+    fn apply(&self, state: &mut FieldScale, batch: &mut Batch, _now: Nanos) {
         let fields = match &self.target {
             ParseTarget::Event => &BUILT_IN[..],
             ParseTarget::Record => &[],
             ParseTarget::Object(field) => std::slice::from_ref(field),
         };
         let writers = fields.iter().map(|field| FieldWriter::new(batch, *field)).collect();
-        let mut work =
-            FieldParseBatch { stage: self, writers, parser: RecordParser::default(), buffer: Vec::new() };
+        let mut work = FieldParseBatch {
+            stage: self,
+            writers,
+            parser: RecordParser::default(),
+            scale: &mut state.0,
+            buffer: Vec::new(),
+        };
         let name = self.field.name();
         for row in 0..batch.rows.len() {
             if !batch.rows[row].alive() {
@@ -160,6 +198,7 @@ struct FieldParseBatch<'a> {
     /// For the target's built-in fields, or for its object.
     writers: Vec<FieldWriter>,
     parser: RecordParser,
+    scale: &'a mut LevelScale,
     buffer: Vec<u8>,
 }
 
@@ -213,9 +252,18 @@ impl FieldParseBatch<'_> {
         let date_orders = date_order.unwrap_or(DateOrders::ANY);
         let mut zone_state =
             ZoneState { last: batch.rows[row].timestamp, date_orders, ..ZoneState::default() };
-        let context =
-            RecordContext { format, zone: *zone, has_ansi: false, dropped_levels: Levels::default() };
-        let ExtraFields { logger, .. } = self.parser.read_line(batch, &mut line, &mut zone_state, context);
+        let context = RecordContext {
+            format,
+            zone: *zone,
+            has_ansi: false,
+            dropped_levels: Levels::default(),
+            scale: *self.scale,
+        };
+        let ExtraFields { logger, level_text, .. } =
+            self.parser.read_line(batch, &mut line, &mut zone_state, context);
+        if line.flags.has(RowFlags::JSON) {
+            *self.scale = self.scale.after(batch.text.stored(level_text), batch.text.stored(text));
+        }
         if line.origin != 0 {
             batch.rows[row].origin = line.origin;
         }

@@ -1,4 +1,4 @@
-//! Per-partition state of `parse`: open records and the time zone inferred for each stream.
+//! Per-partition state of `parse`: open records, and the time zone and the scale of levels inferred for each stream.
 //!
 //! * There is one [`StreamState`] per origin and stream, up to [`MAX_SLOTS`]; the least recently used is evicted first.
 //! * An open record's text is limited by `max_record` and need not be UTF-8.
@@ -12,7 +12,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::continuation::{ContinuationState, SavedContinuation};
+use super::level_scale::LevelScale;
 use super::unwrap::{SavedDecision, UnwrapState};
+use crate::event::level::LevelScales;
 use crate::event::time_resolution::ZoneState;
 use crate::event::{
     EventKey, FileOffset, Nanos, Origin, OutputStream, SharedOrigin, StageState, Wrapping, escape,
@@ -35,6 +37,8 @@ pub struct StreamState {
     pub last_used: u64,
     /// State for resolving timestamps.
     pub zone_state: ZoneState,
+    /// The scale of its levels.
+    pub scale: LevelScale,
     /// The open record, if any. Boxed, because idle streams have none.
     pub buffered: Option<Box<OpenRecordState>>,
 }
@@ -125,6 +129,8 @@ pub struct ParseState {
     pub batches: u64,
     /// Where the records have their lines.
     pub unwrap: UnwrapState,
+    /// The scale of the levels that the records around those lines have.
+    pub envelope_scale: LevelScale,
 }
 
 impl ParseState {
@@ -139,14 +145,40 @@ impl ParseState {
         if self.slots.is_empty() {
             self.slots.reserve_exact(1);
         }
+        let is_syslog =
+            self.slots.iter().any(|slot| slot.origin == origin && slot.scale == LevelScale::Syslog);
         self.slots.push(StreamState {
             origin,
             stream,
             last_used: self.batches,
             zone_state: ZoneState::default(),
+            scale: if is_syslog { LevelScale::Syslog } else { LevelScale::default() },
             buffered: None,
         });
         self.slots.len() - 1
+    }
+
+    /// Sets a slot's scale. Syslog's holds for the origin's other streams too: stderr may have only the errors.
+    pub fn set_scale(&mut self, slot: usize, scale: LevelScale) {
+        let previous = std::mem::replace(&mut self.slots[slot].scale, scale);
+        if scale != LevelScale::Syslog || previous == scale {
+            return;
+        }
+
+        let origin = self.slots[slot].origin;
+        for other in self.slots.iter_mut().filter(|other| other.origin == origin) {
+            other.scale = scale;
+        }
+    }
+
+    /// Sums up the scales of all streams.
+    pub fn level_scales(&self) -> LevelScales {
+        let mut all = LevelScales::default();
+        for scale in self.slots.iter().map(|slot| slot.scale).chain([self.envelope_scale]) {
+            all.has_syslog |= scale == LevelScale::Syslog;
+            all.has_guessed |= scale.is_guessed();
+        }
+        all
     }
 }
 
@@ -165,6 +197,9 @@ impl StageState for ParseState {
         if !decisions.is_empty() {
             saved["unwrap"] = serde_json::json!(decisions);
         }
+        if !self.envelope_scale.is_new() {
+            saved["envelope_scale"] = serde_json::json!(self.envelope_scale);
+        }
         saved
     }
 
@@ -179,7 +214,12 @@ impl StageState for ParseState {
         for slot in saved.slots.into_iter().take(MAX_SLOTS) {
             slots.push(slot.into_state()?);
         }
-        Ok(ParseState { slots, batches: saved.batches, unwrap: UnwrapState::restore(saved.unwrap) })
+        Ok(ParseState {
+            slots,
+            batches: saved.batches,
+            unwrap: UnwrapState::restore(saved.unwrap),
+            envelope_scale: saved.envelope_scale,
+        })
     }
 }
 
@@ -189,6 +229,8 @@ struct SavedParseState {
     slots: Vec<SavedStreamState>,
     #[serde(default)]
     unwrap: Vec<SavedDecision>,
+    #[serde(default)]
+    envelope_scale: LevelScale,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -197,6 +239,8 @@ struct SavedStreamState {
     stream: OutputStream,
     used: u64,
     clock: ZoneState,
+    #[serde(default, skip_serializing_if = "LevelScale::is_new")]
+    scale: LevelScale,
     held: Option<SavedOpenRecord>,
 }
 
@@ -243,6 +287,7 @@ impl SavedStreamState {
             stream: slot.stream,
             used: slot.last_used,
             clock: slot.zone_state,
+            scale: slot.scale,
             held: slot.buffered.as_deref().map(SavedOpenRecord::from_state),
         }
     }
@@ -253,6 +298,7 @@ impl SavedStreamState {
             stream: self.stream,
             last_used: self.used,
             zone_state: self.clock,
+            scale: self.scale,
             buffered: self.held.map(SavedOpenRecord::into_state).transpose()?.map(Box::new),
         })
     }

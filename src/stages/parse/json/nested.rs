@@ -6,6 +6,7 @@ use crate::event::{Level, Span, Value};
 use crate::lexer::timestamp::TimeReader;
 use crate::stages::fields::key_aliases::{KeyRole, role};
 use crate::stages::parse::formats;
+use crate::stages::parse::level_scale::LevelScale;
 
 /// ECS: `"log":{"level":"INFO","logger":"x"}`. Other formats nest the whole record under `log`.
 pub(super) fn read_log(
@@ -14,6 +15,7 @@ pub(super) fn read_log(
     m: JsonMember,
     inner: &mut Vec<JsonMember>,
     iso: &mut TimeReader,
+    scale: LevelScale,
     doc: &mut JsonRecord,
 ) {
     inner.clear();
@@ -21,7 +23,7 @@ pub(super) fn read_log(
     json::members(&text[base..m.value.1], |f| inner.push(shift(f, base)));
     for f in inner {
         match role(&text[f.key.0..f.key.1]) {
-            Some(KeyRole::Level(0)) if doc.level.is_none() => set_level(text, span, *f, doc),
+            Some(KeyRole::Level(0)) if doc.level.is_none() => set_level(text, span, *f, scale, doc),
             Some(KeyRole::Logger(0)) if doc.extra.logger.is_empty() && f.kind == JsonType::String => {
                 doc.extra.logger = scalar(span, *f);
             }
@@ -34,8 +36,8 @@ pub(super) fn read_log(
     }
 }
 
-fn set_level(text: &[u8], span: Span, m: JsonMember, doc: &mut JsonRecord) {
-    if let Some((level, level_member)) = read_level(text, &m) {
+fn set_level(text: &[u8], span: Span, m: JsonMember, scale: LevelScale, doc: &mut JsonRecord) {
+    if let Some((level, level_member)) = read_level(text, &m, scale) {
         doc.level = Some(level);
         doc.extra.level_text = scalar(span, level_member);
     }
@@ -47,6 +49,7 @@ pub(super) fn read_record(
     span: Span,
     m: JsonMember,
     inner: &mut Vec<JsonMember>,
+    scale: LevelScale,
     doc: &mut JsonRecord,
 ) {
     inner.clear();
@@ -57,7 +60,7 @@ pub(super) fn read_record(
         match (&text[f.key.0..f.key.1], f.kind) {
             (b"message", JsonType::String) if doc.message.is_none() => doc.message = Some(scalar(span, *f)),
             (b"name", JsonType::String) if doc.extra.logger.is_empty() => doc.extra.logger = scalar(span, *f),
-            (b"level", JsonType::Object) if doc.level.is_none() => set_level(text, span, *f, doc),
+            (b"level", JsonType::Object) if doc.level.is_none() => set_level(text, span, *f, scale, doc),
             (b"time", JsonType::Object) if doc.time.is_none() => {
                 doc.time = match json::get_path(value, b"timestamp") {
                     Value::Float(seconds) => formats::parse_epoch_float(seconds),

@@ -197,7 +197,7 @@ impl JsonReader {
         doc.time = Some(read_time(text, &time, &mut self.iso)?);
         doc.in_seconds = is_in_seconds(&text[time.value.0..time.value.1]);
         if let Some(level) = member(members, values, picked.level) {
-            let (level, level_member) = read_level(text, &level)?;
+            let (level, level_member) = read_level(text, &level, self.scale)?;
             (doc.level, doc.extra.level_text) = (Some(level), scalar(span, level_member));
         }
         doc.message = member(members, values, picked.message).map(|m| scalar(span, m));

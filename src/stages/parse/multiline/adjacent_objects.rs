@@ -37,7 +37,7 @@ impl MultilineBatch<'_> {
     pub(super) fn emit_part(&mut self, slot: usize, from: u32, mut row: Row, number: u32) {
         let (parse, dropped_levels) = (self.parse, Levels::default());
         let format = if row.flags.has(RowFlags::DAMAGED) { &ParseFormat::Text } else { &parse.format };
-        let cx = RecordContext { format, zone: parse.zone, has_ansi: false, dropped_levels };
+        let cx = RecordContext { format, ..self.context(slot, false, dropped_levels) };
         row.key.index = row.key.index.saturating_add(number * INDEX_STEP);
         let zone_state = &mut self.state.slots[slot].zone_state;
         let extra = self.scratch.parser.read_line(self.batch, &mut row, zone_state, cx);
@@ -46,7 +46,7 @@ impl MultilineBatch<'_> {
             self.batch.counts.emitted += 1;
             self.scratch.split_rows.push((from, self.batch.rows.len() as u32));
         }
-        self.emit(if number == 0 { from } else { u32::MAX }, row, extra, dropped_levels);
+        self.emit(slot, if number == 0 { from } else { u32::MAX }, row, extra, dropped_levels);
     }
 }
 

@@ -91,7 +91,7 @@ impl MultilineBatch<'_> {
                 return at;
             };
             finish_record(self.batch, &mut row, &complete);
-            self.emit(at as u32, row, extra, dropped_levels);
+            self.emit(slot, at as u32, row, extra, dropped_levels);
         }
         rows.len()
     }

@@ -6,6 +6,7 @@ use rustc_hash::FxHashMap;
 
 use super::super::formats::{LineTime, own_level};
 use super::super::json::{ExtraFields, level_word};
+use super::super::level_scale::LevelScale;
 use super::super::origin_hash::origin_hash;
 use super::super::record::{RecordContext, RecordParser};
 use super::super::settings::ParseFormat;
@@ -24,6 +25,7 @@ use crate::lexer::timestamp;
 /// Merges the rows from `first` on that [`split`](super::split) has narrowed.
 pub(in super::super) fn merge(
     state: &UnwrapState,
+    scale: &mut LevelScale,
     batch: &mut Batch,
     first: usize,
     zone: Option<DefaultZone>,
@@ -45,7 +47,8 @@ pub(in super::super) fn merge(
 
     let envelopes = batch.origins.clone();
     let plain_origins = remove_envelopes(batch);
-    let mut merger = Merger { parser: RecordParser::default(), zone, zone_state: ZoneState::default() };
+    let mut merger =
+        Merger { parser: RecordParser::default(), zone, zone_state: ZoneState::default(), scale };
     merger.zone_state.date_orders = date_orders;
     for at in first..batch.rows.len() {
         let own = usize::from(batch.rows[at].origin);
@@ -95,13 +98,14 @@ fn remove_envelopes(batch: &mut Batch) -> Vec<u16> {
     indices
 }
 
-struct Merger {
+struct Merger<'a> {
     parser: RecordParser,
     zone: Option<DefaultZone>,
     zone_state: ZoneState,
+    scale: &'a mut LevelScale,
 }
 
-impl Merger {
+impl Merger<'_> {
     fn merge_row(&mut self, batch: &mut Batch, at: usize, record: &[u8], layout: &EnvelopeLayout) {
         if let Some(inner) = &layout.inner
             && let Some(middle) = layout.find_line(record).map(|line| line.to_text(record))
@@ -166,6 +170,7 @@ impl Merger {
             zone: self.zone,
             has_ansi: true,
             dropped_levels: Levels::default(),
+            scale: *self.scale,
         };
         let extra = self.parser.read_line(batch, &mut outer, &mut self.zone_state, context);
         // Only the line can be a line of mcpp's export.
@@ -174,11 +179,15 @@ impl Merger {
         let time =
             layout.time.as_deref().and_then(|name| timestamp::parse_time(text_of(record, name)?.as_bytes()));
         set_time(batch, &mut outer, time, &mut self.zone_state, self.zone);
-        let level = layout
-            .level
-            .as_deref()
-            .and_then(|name| level_word(text_of(record, name)?.as_bytes(), record, b"level"));
-        outer.level = level.or(outer.level);
+
+        let named = layout.level.as_deref().and_then(|name| text_of(record, name));
+        if let Some(level) =
+            named.as_ref().and_then(|text| level_word(text.as_bytes(), b"level", record, *self.scale))
+        {
+            outer.level = Some(level);
+        }
+        let written = named.as_ref().map_or(batch.text.stored(extra.level_text), |text| text.as_bytes());
+        *self.scale = self.scale.after(written, record);
         (outer, extra)
     }
 }

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::super::formats::{self, LineTime, ParsedLine, logfmt, own_level};
 use super::super::json::level_word;
+use super::super::level_scale::LevelScale;
 use super::super::{line_shape, python_rich};
 use super::place::{FoundLine, LinePlace, Padding, fields, find_field};
 use crate::event::envelope::EnvelopeFields;
@@ -125,7 +126,9 @@ impl Signs {
 }
 
 fn level_of_document(text: &[u8]) -> Option<Level> {
-    let of_field = |name: &str| level_word(&find_field(text, name)?.to_text(text), text, name.as_bytes());
+    let of_field = |name: &str| {
+        level_word(&find_field(text, name)?.to_text(text), name.as_bytes(), text, LevelScale::default())
+    };
     own_level(text).map(|(level, _)| level).or_else(|| ["level", "log.level"].into_iter().find_map(of_field))
 }
 
