@@ -2,6 +2,7 @@
 //! record has. Each would look like health.
 
 mod doubt;
+mod error_mark;
 mod tally;
 
 use std::collections::{BTreeMap, BTreeSet};

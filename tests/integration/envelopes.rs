@@ -347,7 +347,7 @@ fn a_pipeline_unwraps_only_by_its_setting_and_masks_the_inner_line() {
 fn a_doubt_is_told_if_it_could_change_the_answer() {
     let unmarked = "2026-03-10T03:00:00Z INFO ready\n2026-03-10T03:00:09Z the till says ERROR 7\n";
     let odd_level = r#"{"time":"2026-03-10T03:00:00Z","level":"grave","msg":"a"}"#;
-    let odd_scale = "{\"level\":6,\"msg\":\"a\"}\n{\"level\":1,\"msg\":\"b\"}\n";
+    let odd_scale = "{\"level\":1,\"msg\":\"a\"}\n{\"level\":6,\"msg\":\"b\"}\n";
     let odd_time = r#"{"time":"last tuesday","level":"info","msg":"a"}"#;
     let odd_duration =
         r#"{"time":1773111600,"level":"info","msg":"tool call completed","tool":"a","duration":"long"}"#;
@@ -388,6 +388,7 @@ fn a_doubt_is_told_if_it_could_change_the_answer() {
     let report = run_on(unmarked, &["analyze", "--format=json"]).json_document();
     assert!(report["not_understood"][0].as_str().unwrap().ends_with("shop.log"));
 
+    let unmarked = &unmarked.replace("the till says", "~ till ~");
     for (condition, code) in
         [("level >= ERROR", 1), ("level >= ERROR and message contains \"bank\"", 0), ("level == WARN", 0)]
     {
@@ -423,6 +424,42 @@ fn a_check_passes_no_error_that_a_layout_could_hide() {
 
     let page = format!(r#"{{"items":[{}],"has_more":true}}"#, list(log_of(record)));
     assert_eq!(run_on(&page, &["analyze", "--format=json"]).json_document()["partial"], true);
+}
+
+#[test]
+fn a_check_fails_only_for_text_that_could_be_an_error() {
+    const READY: &str = "2026-03-10 09:00:01,000 INFO shop: ready\n";
+    let clean = [
+        "LOG_LEVEL=ERROR",
+        "Using log level ERROR for httpx",
+        "Retry on ERROR responses",
+        r#"{"time":1773111600,"msg":"logging enabled","levels":["info","error"]}"#,
+        r#"{"time":1773111600,"msg":"settings","logging":{"level":"error"}}"#,
+        r#"{"time":1773111600,"level":"audit","msg":"signed in"}"#,
+        r#"{"time":1773111600,"level":200,"msg":"signed in"}"#,
+        "2026-03-10 09:00:00,000 INFO 10 %\r2026-03-10 09:00:00,500 INFO 90 %",
+    ];
+    let unread = [
+        "~ shop ~ 7 ~ ERROR ~ down",
+        r#"{"time":1773111600,"level":"ERROR_DB","msg":"down"}"#,
+        r#"{"time":1773111600,"level":400,"msg":"down"}"#,
+        "2026-03-10 09:00:00,000 INFO up\r2026-03-10 09:00:00,500 ERROR down",
+    ];
+    let check = |log: String| run_on(&log, &["logs", "--fail-on", "level >= ERROR"]);
+
+    for (lines, code) in [(&clean[..], 0), (&unread[..], 1)] {
+        for line in lines {
+            println!("{line}");
+            check(format!("{line}\n{READY}")).assert_code(code);
+        }
+    }
+    check(clean.join("\n") + "\n" + READY).assert_code(0);
+
+    // Only the other records show that these have their levels there.
+    for layout in ["{N} alpha shop LEVEL stored", r#"{"time":17731116{N},"kind":"LEVEL","msg":"stored"}"#] {
+        check(log_of(layout) + READY).assert_code(1);
+        check(log_of(layout).replace("ERROR", "INFO") + READY).assert_code(0);
+    }
 }
 
 #[test]

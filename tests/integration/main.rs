@@ -59,6 +59,7 @@ mod kafka_connection;
 mod kill;
 #[cfg(feature = "kubernetes")]
 mod kubernetes;
+mod level_scales;
 mod logs;
 mod logstash;
 mod loki;

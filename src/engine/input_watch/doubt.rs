@@ -1,27 +1,11 @@
 //! Finds the records whose level, time or duration was there, but not understood.
 
-use std::sync::LazyLock;
-
-use regex::bytes::Regex;
-
+use super::error_mark::{Place, place_of_error};
 use crate::event::{Batch, Cell, Field, Level, NO_TIME, RecordField, RowFlags, Value};
 use crate::stages::extract::duration::unit_of_key;
 use crate::stages::fields::key_aliases::{KeyRole, role};
+use crate::stages::parse::formats::own_level;
 use crate::wording::count;
-
-/// An error's level in capitals, as a value, or as a cell; the start of a traceback or a panic; a failed Go test.
-static ERROR_MARK: LazyLock<Regex> = LazyLock::new(|| {
-    let marks = [
-        // An escape or a colour code may precede the word.
-        r"(?:\b|\\[nrt]|[0-9]m|#0[0-9]{2})(?:ERROR|FATAL|CRITICAL|SEVERE|PANIC)\b",
-        r#"(?i:(?:level|severity|lvl)\w*[\\"']*\s?[=:]\s?[\\"']*(?:err|fatal|crit|[56]0\b))"#,
-        r#"[,;|\t\[<]"?(?i:error|fatal|critical)"?[,;|\t\]>]"#,
-        r"=(?:error|fatal)\b",
-        r"Traceback \(most recent",
-        r"\bpanic: |--- FAIL: ",
-    ];
-    Regex::new(&format!("(?-u){}", marks.join("|"))).expect("the marks are valid")
-});
 
 /// A reason to distrust what a record seems to say.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,8 +15,12 @@ pub(super) enum Doubt {
     /// The same for a line whose envelope has a harmless level, while other lines have their own.
     EnvelopedError,
     UnusableLevel,
-    /// Its level is 0 or 1, which is fatal on syslog's scale, and its log has numbers of that scale.
+    /// Its level is 0 or 1, and was read as harmless. On syslog's scale it is fatal.
     AmbiguousScale,
+    /// Its level is 3, 4 or 5, and was read as syslog's. Its log has not shown that scale.
+    GuessedScale,
+    /// Its text has further records, behind line ends of CR alone.
+    Unsplit,
     UnusableTime,
     /// No record of its log has a usable one.
     UnusableDuration,
@@ -40,11 +28,23 @@ pub(super) enum Doubt {
     OddDuration,
 }
 
+/// The case in which a doubtful record could itself be one that a check seeks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Suspicion {
+    Always,
+    /// If its log has a level in most records, which `parse` does not find.
+    IfLevelsAreUnread,
+    /// If its log turns out to be on syslog's scale.
+    IfSyslog,
+}
+
 impl Doubt {
-    pub(super) const ALL: [Doubt; 7] = [
+    pub(super) const ALL: [Doubt; 9] = [
         Doubt::UnmarkedError,
         Doubt::UnusableLevel,
         Doubt::AmbiguousScale,
+        Doubt::GuessedScale,
+        Doubt::Unsplit,
         Doubt::UnusableTime,
         Doubt::UnusableDuration,
         Doubt::OddDuration,
@@ -54,25 +54,52 @@ impl Doubt {
     /// The field that may be wrong.
     pub(super) fn field(self) -> Field {
         match self {
-            Doubt::UnmarkedError | Doubt::EnvelopedError | Doubt::UnusableLevel | Doubt::AmbiguousScale => {
-                Field::LEVEL
-            }
+            Doubt::UnmarkedError
+            | Doubt::EnvelopedError
+            | Doubt::UnusableLevel
+            | Doubt::AmbiguousScale
+            | Doubt::GuessedScale
+            | Doubt::Unsplit => Field::LEVEL,
             Doubt::UnusableTime => Field::TIMESTAMP,
             Doubt::UnusableDuration | Doubt::OddDuration => Field::TOOL_DURATION,
         }
     }
 
-    /// The levels that the record may have.
-    pub(super) fn possible_levels(self) -> &'static [Level] {
+    /// The levels that a row may really have. None are known if the doubt is about another field.
+    pub(super) fn possible_levels(self, batch: &Batch, at: usize) -> Vec<Level> {
         match self {
-            Doubt::UnmarkedError | Doubt::EnvelopedError => &[Level::Error, Level::Fatal],
-            Doubt::UnusableLevel => &Level::ALL,
-            Doubt::AmbiguousScale => &[Level::Fatal],
-            Doubt::UnusableTime | Doubt::UnusableDuration | Doubt::OddDuration => &[],
+            Doubt::UnmarkedError | Doubt::EnvelopedError | Doubt::UnusableLevel | Doubt::GuessedScale => {
+                vec![Level::Error, Level::Fatal]
+            }
+            Doubt::AmbiguousScale => vec![Level::Fatal],
+            Doubt::Unsplit => levels_behind_carriage_returns(batch, at),
+            Doubt::UnusableTime | Doubt::UnusableDuration | Doubt::OddDuration => Vec::new(),
         }
     }
 
-    /// Whether it applies to a row. A row has at most one doubt about its level.
+    /// When a row to which it applies can fail a check; `None` if it is only worth a warning.
+    pub(super) fn suspicion(self, batch: &Batch, at: usize) -> Option<Suspicion> {
+        let of_text = || match place_of_error(batch.text.stored(batch.rows[at].raw)) {
+            Place::Level => Some(Suspicion::Always),
+            Place::Possible => Some(Suspicion::IfLevelsAreUnread),
+            Place::Elsewhere => None,
+        };
+        match self {
+            Doubt::UnusableLevel
+                if stated_values(batch, at, is_level).any(|value| may_mean_error(batch, value)) =>
+            {
+                Some(Suspicion::Always)
+            }
+            Doubt::UnmarkedError | Doubt::EnvelopedError | Doubt::UnusableLevel => of_text(),
+            Doubt::AmbiguousScale => Some(Suspicion::IfSyslog),
+            Doubt::GuessedScale => None,
+            Doubt::Unsplit | Doubt::UnusableTime | Doubt::UnusableDuration | Doubt::OddDuration => {
+                Some(Suspicion::Always)
+            }
+        }
+    }
+
+    /// Whether it applies to a row.
     #[inline]
     pub(super) fn applies(self, batch: &Batch, at: usize) -> bool {
         let row = &batch.rows[at];
@@ -80,7 +107,7 @@ impl Doubt {
         // A call's result is read from its message, whatever words that has.
         let seems_error = || {
             let text = batch.text.stored(row.raw);
-            has_error_mark(text)
+            place_of_error(text) > Place::Elsewhere
                 && !has(Field::TOOL_NAME)
                 && !has(Field::TOOL_ERROR)
                 && !is_protocol_message(text)
@@ -102,6 +129,11 @@ impl Doubt {
             Doubt::UnusableLevel => row.level.is_none() && has_stated(batch, at, is_level),
             Doubt::AmbiguousScale => {
                 row.level < Some(Level::Warn) && matches!(level_digit(batch, at), Some(0 | 1))
+            }
+            Doubt::GuessedScale => matches!(level_digit(batch, at), Some(3..=5)),
+            Doubt::Unsplit => {
+                batch.text.may_have_carriage_return(row.raw)
+                    && !levels_behind_carriage_returns(batch, at).is_empty()
             }
             Doubt::UnusableTime => {
                 row.timestamp == NO_TIME
@@ -128,8 +160,20 @@ impl Doubt {
                 (format!("the level of {records} was not understood"), "--level-field names another field")
             }
             Doubt::AmbiguousScale => (
-                format!("{records} with the level 0 or 1 may be fatal, as on syslog's scale"),
+                format!(
+                    "the level of {records} is a guess: 0 and 1 are read as harmless, but may be fatal, as on syslog's scale"
+                ),
                 "--where 'level.text in [\"0\", \"1\"]' selects them",
+            ),
+            Doubt::GuessedScale => (
+                format!(
+                    "the level of {records} is a guess: 3, 4 and 5 are read as on syslog's scale, which the log does not show"
+                ),
+                "--where 'level.text == \"3\"' selects by the number, and --level-field names another field",
+            ),
+            Doubt::Unsplit => (
+                format!("further records follow a CR in {records}"),
+                r"convert the line ends with `tr '\r' '\n'`",
             ),
             Doubt::UnusableTime => {
                 (format!("the time of {records} was not understood"), "--time-field names another field")
@@ -144,31 +188,56 @@ impl Doubt {
 }
 
 /// A level that is written as one digit.
-pub(super) fn level_digit(batch: &Batch, at: usize) -> Option<u8> {
+fn level_digit(batch: &Batch, at: usize) -> Option<u8> {
     match batch.assigned_value(at, Field::LEVEL_TEXT) {
         Value::Text([digit @ b'0'..=b'9']) | Value::Escaped([digit @ b'0'..=b'9']) => Some(digit - b'0'),
         _ => None,
     }
 }
 
-/// A mark does not count as a status, a setting, a counter, or part of an address or of a command's option.
-fn has_error_mark(text: &[u8]) -> bool {
-    ERROR_MARK.find_iter(text).any(|mark| {
-        let before = &text[..mark.start()];
-        let after = &text[mark.end()..];
-        let mut words = before[before.len().saturating_sub(200)..].rsplit(|byte| matches!(byte, b' ' | b'"'));
-        let word = words.next().unwrap_or_default();
-        let previous = words.next().unwrap_or_default();
+/// The levels of the lines that follow a CR in a row's text. Any may be in the part that was cut off.
+fn levels_behind_carriage_returns(batch: &Batch, at: usize) -> Vec<Level> {
+    let row = &batch.rows[at];
+    let mut scratch = Vec::new();
+    let mut levels = Vec::new();
+    for part in batch.text.plain(row.raw, &mut scratch).split(|byte| *byte == b'\r').skip(1) {
+        let line = part.split(|byte| *byte == b'\n').next().unwrap_or_default();
+        if let Some((level, _)) = own_level(line) {
+            levels.push(level);
+        } else if place_of_error(line) == Place::Level {
+            levels.extend([Level::Error, Level::Fatal]);
+        }
+    }
 
-        let is_option = word.starts_with(b"-") || previous.starts_with(b"--") && previous.len() > 2;
-        let is_address = word.starts_with(b"/") || word.contains(&b'?');
-        let is_count = matches!(
-            after,
-            [b'=', b'0'..=b'9', ..] | [b':', b' ', b'0'] | [b':', b' ', b'0', b' ' | b',' | b')', ..]
-        );
-        let is_value = before.ends_with(b"tatus: ") || before.ends_with(b"evel to ");
-        !(is_option || is_address || is_count || is_value)
-    })
+    if !levels.is_empty() && row.flags.has(RowFlags::TRUNCATED) {
+        return Level::ALL.to_vec();
+    }
+    levels.sort_unstable();
+    levels.dedup();
+    levels
+}
+
+/// Whether a level that was not understood has an error's name in it, or is an error's number on a common scale.
+fn may_mean_error(batch: &Batch, value: Cell) -> bool {
+    let text = match value {
+        Cell::Text(span) | Cell::Json(span) => {
+            String::from_utf8_lossy(batch.text.stored(span)).to_lowercase()
+        }
+        Cell::Int(number) => number.to_string(),
+        _ => return false,
+    };
+    match text.trim().parse::<f64>() {
+        // Syslog and Application Insights, slog, OpenTelemetry, pino, Monolog, java.util.logging, and Logback.
+        Ok(number) => {
+            matches!(number as i64, 2..=4 | 8 | 17..=24 | 50..=60 | 400..=600 | 1000 | 40_000 | 50_000)
+        }
+        Err(_) => {
+            matches!(text.trim(), "e" | "f" | "c")
+                || ["err", "fatal", "crit", "severe", "panic", "emerg", "fail", "exception"]
+                    .iter()
+                    .any(|name| text.contains(name))
+        }
+    }
 }
 
 /// Whether a key names a level. A `priority` may be the application's own.
@@ -183,10 +252,14 @@ fn is_protocol_message(text: &[u8]) -> bool {
     [&b"\"jsonrpc\""[..], b"\"jsonrpc\\\""].iter().any(|key| memchr::memmem::find(text, key).is_some())
 }
 
-/// Whether a row has a field with such a key, whose value is no way of saying "none". mcpp's own export has no doubts.
 fn has_stated(batch: &Batch, at: usize, is_wanted: impl Fn(&[u8]) -> bool) -> bool {
+    stated_values(batch, at, is_wanted).next().is_some()
+}
+
+/// The values of a row's fields with such a key, unless they are ways of saying "none". mcpp's own export has no doubts.
+fn stated_values(batch: &Batch, at: usize, is_wanted: impl Fn(&[u8]) -> bool) -> impl Iterator<Item = Cell> {
     let row = &batch.rows[at];
-    let is_stated = |value: Cell| match value {
+    let is_stated = |value: &Cell| match *value {
         Cell::Text(span) | Cell::Json(span) => {
             !matches!(batch.text.stored(span).trim_ascii(), b"" | b"-" | b"DEFAULT" | b"null")
         }
@@ -195,10 +268,8 @@ fn has_stated(batch: &Batch, at: usize, is_wanted: impl Fn(&[u8]) -> bool) -> bo
     // In a line of mere pairs, `level` and `time` may mean anything.
     let is_pairs =
         row.message == row.raw && !row.flags.has(RowFlags::JSON) && batch.origin(row).envelope.is_empty();
-    !row.flags.has(RowFlags::EXTRACTED)
-        && !is_pairs
-        && batch
-            .record_fields(row)
-            .iter()
-            .any(|field| is_wanted(batch.text.stored(field.key)) && is_stated(field.value))
+    let fields = if is_pairs || row.flags.has(RowFlags::EXTRACTED) { &[] } else { batch.record_fields(row) };
+
+    let wanted = fields.iter().filter(move |field| is_wanted(batch.text.stored(field.key)));
+    wanted.map(|field| field.value).filter(is_stated)
 }

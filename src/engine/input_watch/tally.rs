@@ -4,8 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use super::doubt::{Doubt, level_digit};
+use super::doubt::{Doubt, Suspicion};
+use super::error_mark::{Place, place_of_error, place_of_harmless_level};
 use super::quote;
+use crate::event::field::is_about_calls;
+use crate::event::level::LevelScales;
 use crate::event::{Batch, Cell, Column, Field, NO_TIME, Nanos, Row, RowFlags, Value};
 use crate::expr::{EvalScratch, Expr};
 use crate::stages::filter::{Filter, FilterScratch};
@@ -38,6 +41,7 @@ pub(super) struct Tally {
     /// The doubts that matter to the question.
     watched: Vec<Doubt>,
     logs: Mutex<DoubtsByLog>,
+    /// Whether a record meets the check if it was misread, whatever its log shows later.
     affects_check: AtomicBool,
     field_matches: AtomicU64,
 }
@@ -48,18 +52,51 @@ struct DoubtsByLog {
     found: BTreeMap<(String, Doubt), (u64, String)>,
     /// These logs have shown a duration, so one that a record merely repeats is no doubt.
     timed: BTreeSet<String>,
-    /// These logs have shown syslog's number for INFO or DEBUG.
+    /// These logs have shown syslog's scale.
     on_syslog_scale: BTreeSet<String>,
+    /// The logs with a record that meets the check if it was misread.
+    suspects: BTreeSet<(String, Suspicion)>,
+    /// Kept only for a check.
+    level_words: BTreeMap<String, LevelWords>,
     /// For each log in envelopes, the lines with a level of their own, less the others.
     own_levels: BTreeMap<String, i64>,
 }
 
+/// The names of levels in a log's records without a level.
+#[derive(Debug, Default)]
+struct LevelWords {
+    /// The number of those records.
+    records: u64,
+    /// Those with the name of an error where a level may stand.
+    errors: u64,
+    /// The others with the name of a lower level in such a place.
+    harmless: u64,
+    /// Whether `parse` has found a level in any other record.
+    has_read_levels: bool,
+}
+
+impl LevelWords {
+    /// Whether the names are the records' levels. In a log that is understood otherwise, a banner may have a few.
+    fn are_levels(&self) -> bool {
+        let is_usual = 4 * (self.errors + self.harmless) >= 3 * self.records;
+        is_usual && (self.harmless >= 3 || !self.has_read_levels)
+    }
+}
+
 impl DoubtsByLog {
+    /// Whether a suspicion holds for a log, as far as that has been read.
+    fn confirms(&self, log: &str, suspicion: Suspicion) -> bool {
+        match suspicion {
+            Suspicion::Always => true,
+            Suspicion::IfLevelsAreUnread => self.level_words.get(log).is_some_and(LevelWords::are_levels),
+            Suspicion::IfSyslog => self.on_syslog_scale.contains(log),
+        }
+    }
+
     /// Bounds the memory of a read whose logs come and go. A doubt may then be logged again.
     fn forget_if_full(&mut self) {
-        if self.found.len() + self.timed.len() + self.on_syslog_scale.len() + self.own_levels.len()
-            > MAX_LIVE_ENTRIES
-        {
+        let of_levels = self.on_syslog_scale.len() + self.own_levels.len() + self.level_words.len();
+        if self.found.len() + self.timed.len() + of_levels > MAX_LIVE_ENTRIES {
             *self = DoubtsByLog::default();
         }
     }
@@ -69,8 +106,12 @@ impl Tally {
     pub(super) fn new(question: Question) -> Tally {
         let fields = BTreeSet::from_iter(question.fields.iter().map(|name| field_of(name)));
         let has_period = question.since.or(question.until).is_some();
-        let matters =
-            |doubt: &Doubt| fields.contains(&doubt.field()) || has_period && *doubt == Doubt::UnusableTime;
+        let matters = |doubt: &Doubt| match doubt {
+            // The decoder warns every command of such a file.
+            Doubt::Unsplit => question.check.is_some(),
+            Doubt::UnusableTime if has_period => true,
+            _ => fields.contains(&doubt.field()),
+        };
         Tally { watched: Doubt::ALL.into_iter().filter(matters).collect(), question, ..Tally::default() }
     }
 
@@ -84,13 +125,16 @@ impl Tally {
             self.lock().forget_if_full();
         }
 
+        self.note_scale(batch);
+        if self.question.check.is_some() && self.watched.contains(&Doubt::UnmarkedError) {
+            self.count_level_words(batch);
+        }
+
         for &doubt in &self.watched {
             let rows = self.doubtful_rows(doubt, batch);
             let Some(&first) = rows.first() else { continue };
 
-            if !self.affects_check() && rows.iter().any(|at| self.could_change_check(doubt, batch, *at)) {
-                self.affects_check.store(true, Ordering::Relaxed);
-            }
+            self.note_suspects(doubt, batch, &rows);
             let example = || (0, quote(batch.text.plain(batch.rows[first].raw, &mut Vec::new())));
             let name = &batch.partition.name;
             let mut logs = self.lock();
@@ -131,9 +175,13 @@ impl Tally {
             Doubt::EnvelopedError if self.has_doubtful_envelopes(batch) => {
                 (0..batch.rows.len()).filter(applies).collect()
             }
-            Doubt::AmbiguousScale if self.is_on_syslog_scale(batch) => {
+            Doubt::AmbiguousScale if batch.level_scales != LevelScales::default() => {
                 (0..batch.rows.len()).filter(applies).collect()
             }
+            Doubt::GuessedScale if batch.level_scales.has_guessed => {
+                (0..batch.rows.len()).filter(applies).collect()
+            }
+            Doubt::Unsplit => (0..batch.rows.len()).filter(applies).collect(),
             Doubt::UnusableDuration | Doubt::OddDuration
                 if self.has_durations(batch) == (doubt == Doubt::OddDuration) =>
             {
@@ -167,13 +215,54 @@ impl Tally {
         borrowed > 0 && surplus.max(*total) >= 0
     }
 
-    fn is_on_syslog_scale(&self, batch: &Batch) -> bool {
-        let cells = cells_of(batch, Field::LEVEL_TEXT);
-        let mut short = cells.iter().filter(|(_, cell)| matches!(cell, Cell::Text(span) if span.len() == 1));
-        if short.any(|(at, _)| matches!(level_digit(batch, *at as usize), Some(6 | 7))) {
-            self.lock().on_syslog_scale.insert(batch.partition.name.clone());
+    /// Withdraws the guesses that a log has since confirmed.
+    fn note_scale(&self, batch: &Batch) {
+        let LevelScales { has_syslog, has_guessed } = batch.level_scales;
+        if !has_syslog {
+            return;
         }
-        self.lock().on_syslog_scale.contains(&batch.partition.name)
+
+        let name = &batch.partition.name;
+        let mut logs = self.lock();
+        logs.on_syslog_scale.insert(name.clone());
+        if !has_guessed {
+            logs.found.remove(&(name.clone(), Doubt::GuessedScale));
+        }
+    }
+
+    fn count_level_words(&self, batch: &Batch) {
+        let mut logs = self.lock();
+        let words = logs.level_words.entry(batch.partition.name.clone()).or_default();
+        words.has_read_levels |= batch.counts.with_level > 0;
+
+        for row in batch.rows.iter().filter(|row| row.level.is_none() && !row.flags.has(RowFlags::EMITTED)) {
+            let text = batch.text.stored(row.raw);
+            if text.trim_ascii().is_empty() {
+                continue;
+            }
+
+            words.records += 1;
+            if place_of_error(text) > Place::Elsewhere {
+                words.errors += 1;
+            } else if place_of_harmless_level(text) > Place::Elsewhere {
+                words.harmless += 1;
+            }
+        }
+    }
+
+    /// Notes the doubtful rows that could be records which the check seeks.
+    fn note_suspects(&self, doubt: Doubt, batch: &mut Batch, rows: &[usize]) {
+        let Some(check) = &self.question.check else { return };
+        for &at in rows {
+            if self.affects_check.load(Ordering::Relaxed) {
+                return;
+            }
+            let Some(suspicion) = doubt.suspicion(batch, at) else { continue };
+            if could_meet(check, doubt, batch, at) {
+                self.affects_check.fetch_or(suspicion == Suspicion::Always, Ordering::Relaxed);
+                self.lock().suspects.insert((batch.partition.name.clone(), suspicion));
+            }
+        }
     }
 
     pub(super) fn is_live(&self) -> bool {
@@ -195,26 +284,10 @@ impl Tally {
         is_timed
     }
 
-    /// Whether the check could be true for a row whose doubt was resolved.
-    fn could_change_check(&self, doubt: Doubt, batch: &mut Batch, at: usize) -> bool {
-        let Some(check) = &self.question.check else { return false };
-        if !check.field_names().iter().any(|(name, _)| field_of(name) == doubt.field()) {
-            return false;
-        }
-
-        let mut scratch = EvalScratch::default();
-        let levels = doubt.possible_levels();
-        let own = batch.rows[at].level;
-        let could_match = levels.iter().any(|level| {
-            batch.rows[at].level = Some(*level);
-            check.eval(batch, at, &mut scratch)
-        });
-        batch.rows[at].level = own;
-        could_match || levels.is_empty()
-    }
-
     pub(super) fn affects_check(&self) -> bool {
+        let logs = self.lock();
         self.affects_check.load(Ordering::Relaxed)
+            || logs.suspects.iter().any(|(log, suspicion)| logs.confirms(log, *suspicion))
     }
 
     pub(super) fn field_matches(&self) -> u64 {
@@ -228,6 +301,28 @@ impl Tally {
         };
         self.lock().found.iter().map(describe).collect()
     }
+}
+
+/// Whether a check could be true for a row whose doubt was resolved.
+fn could_meet(check: &Expr, doubt: Doubt, batch: &mut Batch, at: usize) -> bool {
+    let names = check.field_names();
+    // `extract` has not seen the records within the row either.
+    if doubt == Doubt::Unsplit && names.iter().any(|(name, _)| is_about_calls(name)) {
+        return true;
+    }
+    if !names.iter().any(|(name, _)| field_of(name) == doubt.field()) {
+        return false;
+    }
+
+    let mut scratch = EvalScratch::default();
+    let levels = doubt.possible_levels(batch, at);
+    let own = batch.rows[at].level;
+    let could_match = levels.iter().any(|level| {
+        batch.rows[at].level = Some(*level);
+        check.eval(batch, at, &mut scratch)
+    });
+    batch.rows[at].level = own;
+    could_match || levels.is_empty()
 }
 
 /// The rows that have a value of their own for a field.
