@@ -1,0 +1,41 @@
+"""One command that both binaries run."""
+
+from dataclasses import dataclass
+from enum import Enum, auto
+
+PASSED = 0
+GATE_FAILED = 4
+
+
+class Output(Enum):
+    """The form of a command's standard output."""
+
+    RECORDS = auto()
+    # Records whose order is defined only within each log.
+    RECORDS_BY_LOG = auto()
+    DOCUMENT = auto()
+    # The document of `doctor`, of whose prose only the presence counts.
+    DIAGNOSIS = auto()
+    PROMETHEUS = auto()
+    # The documents of `summary` sinks. The other sinks write to files or to the capturing server.
+    PIPELINE = auto()
+
+
+@dataclass(frozen=True)
+class Case:
+    name: str
+    # Paths are relative to the folder of inputs.
+    arguments: tuple[str, ...]
+    output: Output
+    # The exit codes of a command that has answered.
+    exit_codes: tuple[int, ...] = (PASSED,)
+    # The exit code alone is the answer, as that of `--fail-on` for a clean log.
+    may_be_silent: bool = False
+    # The first release with the tested feature, if earlier ones do not refuse the command. They skip the case.
+    since: str | None = None
+    # A flag that restores the behaviour from before it existed. Each binary that has it gets it.
+    restores: str | None = None
+    # The answer is that of the last run. An earlier one builds an archive's index.
+    runs: int = 1
+    # Files to post to a pipeline's `otlp` source, which runs until it has answered them.
+    posts: tuple[str, ...] = ()

@@ -1,0 +1,15 @@
+"""The working copy gives the answers of the newest release."""
+
+import subprocess
+import unittest
+
+from harness import ROOT, report
+
+
+class Releases(unittest.TestCase):
+    def test_answers_are_those_of_the_newest_release(self) -> None:
+        """It has no time limit, because the first run builds the release."""
+        done = subprocess.run([ROOT / "tests/compare/run"], capture_output=True, text=True, check=False)
+
+        self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
+        report(done.stdout.strip())
