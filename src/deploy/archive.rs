@@ -28,7 +28,7 @@ use tar::Builder;
 use super::manifest::Manifest;
 pub use entry::SectionSummary;
 pub(super) use entry::{FileEntry, HOLE_SIZE};
-use entry::{SectionCheck, for_each_entry, invalid, to_hex};
+use entry::{SectionCheck, TreeFingerprint, for_each_entry, invalid, to_hex};
 
 const MANIFEST: &str = "manifest.json";
 const CHECKSUMS: &str = "checksums.json";
@@ -120,6 +120,45 @@ pub(super) fn checksum(input: impl Read, root: &Path, progress: Progress<'_>) ->
         check.add(&entry.below(root)?, content, discard).map(|()| true)
     })?;
     Ok(check.finish().1)
+}
+
+/// The result of reading a mount without storing it.
+pub(super) struct Inventory {
+    pub summary: SectionSummary,
+    /// The files that have many zeros.
+    pub sparse_files: BTreeSet<PathBuf>,
+    pub fingerprint: TreeFingerprint,
+}
+
+impl Inventory {
+    /// Reads a tar archive whose entries are `root` and the paths below it.
+    pub fn read(input: impl Read, root: &Path, progress: Progress<'_>) -> io::Result<Inventory> {
+        let mut check = SectionCheck::default();
+        let mut fingerprint = TreeFingerprint::default();
+        for_each_entry(Counted { inner: input, count: &Cell::new(0), progress }, |entry, content| {
+            let entry = entry.below(root)?;
+            check.add(&entry, content, |content| fingerprint.add(&entry, content))?;
+            Ok(true)
+        })?;
+
+        let (summary, _, sparse_files) = check.finish();
+        Ok(Inventory { summary, sparse_files, fingerprint })
+    }
+}
+
+/// Passes a tar archive, whose entries are `root` and the paths below it, to `sink`.
+pub(super) fn unpack(
+    input: impl Read,
+    root: &Path,
+    progress: Progress<'_>,
+    sink: &mut dyn SectionSink,
+) -> io::Result<()> {
+    for_each_entry(Counted { inner: input, count: &Cell::new(0), progress }, |entry, content| {
+        sink.add(&entry.below(root)?, content)?;
+        discard(content)?;
+        Ok(true)
+    })?;
+    sink.finish()
 }
 
 fn discard(content: &mut dyn Read) -> io::Result<()> {

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::archive::Archive;
 use super::engine_state::ExistingContainer;
 use super::journal::SafetyCopy;
-use super::plan::{DataRestore, Plan};
+use super::plan::Plan;
 use super::readiness::{Launched, wait_until_ready};
 use super::spec::{ContainerSpec, Readiness};
 use super::transaction::Transaction;
@@ -45,22 +45,6 @@ impl Transaction<'_> {
             self.create_network(name, network).await?;
         }
         Ok(())
-    }
-
-    /// Chooses the image that copies the existing volumes among the targets.
-    async fn plan_safety_copies(&mut self, all: &[&DataRestore]) -> Result<Vec<SafetyCopy>, DeployError> {
-        if all.is_empty() {
-            return Ok(Vec::new());
-        }
-        let candidates =
-            Vec::from_iter(BTreeSet::from_iter(all.iter().filter_map(|data| data.image.as_ref())));
-        let image = self.find_shell_image(&candidates).await?;
-
-        let to_copy = |data: &&DataRestore| {
-            let volume = data.target.volume_name()?.to_owned();
-            Some(SafetyCopy { volume, copy: data.safety_copy.clone()?, image: image.clone() })
-        };
-        Ok(all.iter().filter_map(to_copy).collect())
     }
 
     /// Starts the created containers with these `ids`, and waits until all have reached their planned state.
@@ -203,7 +187,6 @@ impl Deployer {
             }
             let (in_place, beside): (Vec<_>, Vec<_>) =
                 plan.data.iter().partition(|data| data.safety_copy.is_some());
-            let safety_copies = transaction.plan_safety_copies(&in_place).await?;
             let staged = match archive {
                 Some(archive) => mount_data::stage(transaction, archive, &beside).await?,
                 None => Vec::new(),
@@ -221,8 +204,8 @@ impl Deployer {
             for container in &plan.restarted {
                 transaction.stop(container).await?;
             }
-            for safety in &safety_copies {
-                transaction.empty_volume(safety).await?;
+            for safety in plan.data.iter().filter_map(SafetyCopy::planned_for) {
+                transaction.empty_volume(&safety).await?;
             }
             if let Some(archive) = archive {
                 mount_data::stage(transaction, archive, &in_place).await?;

@@ -90,7 +90,7 @@ pub(super) struct SafetyCopy {
     pub volume: String,
     /// The volume with the copy.
     pub copy: String,
-    /// An image with a shell.
+    /// The image of the copy containers.
     pub image: String,
 }
 

@@ -1,8 +1,8 @@
-//! Copies the data of mounts to and from a backup.
+//! Reads, writes and deletes the data of mounts, for a backup, a restore and a [copy of a volume](super::volume_copy).
 //!
 //! * The engine reads and writes the files, through a *copy container* with only that mount. Owners are thus kept
 //!   without root, and the deployment's own container is not locked.
-//! * It is started only on Podman, which would lose owners otherwise, and for a [copy of a volume](super::volume_copy).
+//! * It is started only on Podman, which would lose owners otherwise. On Docker, its image needs no program.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -13,8 +13,9 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use super::archive::{Archive, BUFFER_SIZE, Progress, SectionOutput, TarSink};
+use super::archive::{Archive, BUFFER_SIZE, FileEntry, Progress, SectionOutput, TarSink};
 use super::host::has_data;
+use super::manifest::VolumeSpec;
 use super::plan::DataRestore;
 use super::sparse::SparseFiller;
 use super::spec::{MountSource, object, text};
@@ -83,21 +84,11 @@ impl Write for ChannelWriter {
     }
 }
 
+/// Creates a copy container. If it is started, it runs `tar` as root, without a network and a log.
 async fn create_copy_container(
     transaction: &mut Transaction<'_>,
     image: &str,
     mount: Value,
-) -> Result<String, DeployError> {
-    let command = ["tar", "-c", "-f", "-", "-C", "/", MOUNT_POINT];
-    create_for_command(transaction, image, vec![mount], &command).await
-}
-
-/// Creates a copy container that runs `command` as root, without a network and a log.
-pub(super) async fn create_for_command(
-    transaction: &mut Transaction<'_>,
-    image: &str,
-    mounts: Vec<Value>,
-    command: &[&str],
 ) -> Result<String, DeployError> {
     // The engine would create a volume for each that the image declares.
     let described = super::image::describe(&transaction.deployer.client, image).await?.unwrap_or_default();
@@ -105,8 +96,8 @@ pub(super) async fn create_for_command(
         object(&described["Config"]["Volumes"]).into_iter().map(|(path, _)| (path, "")).collect();
     let body = json!({
         "Image": image,
-        "Entrypoint": command[..1],
-        "Cmd": command[1..],
+        "Entrypoint": ["tar"],
+        "Cmd": ["-c", "-f", "-", "-C", "/", MOUNT_POINT],
         "User": "0",
         "WorkingDir": "/",
         "Env": ["LC_ALL=C"],
@@ -114,7 +105,7 @@ pub(super) async fn create_for_command(
         "Labels": { "template": "", "managed-by": "", "mcpp.collect": "false" },
         "Healthcheck": { "Test": ["NONE"] },
         "HostConfig": {
-            "Mounts": mounts,
+            "Mounts": [mount],
             "Tmpfs": unused,
             "NetworkMode": "none",
             "LogConfig": { "Type": "none" },
@@ -122,6 +113,56 @@ pub(super) async fn create_for_command(
         },
     });
     transaction.create_unnamed("a container to copy data", body, false).await
+}
+
+/// A copy container that reads its mount once.
+pub(super) struct MountReader {
+    id: String,
+    source: MountSource,
+}
+
+impl MountReader {
+    pub async fn create(
+        transaction: &mut Transaction<'_>,
+        source: &MountSource,
+        image: &str,
+    ) -> Result<MountReader, DeployError> {
+        let mount = source.to_engine(&format!("/{MOUNT_POINT}"), true);
+        let id = create_copy_container(transaction, image, mount).await?;
+        Ok(MountReader { id, source: source.clone() })
+    }
+
+    /// Passes the mount to `consume`, as a tar archive and the name of its root. The outer error is the engine's.
+    pub async fn read<T: Send + 'static>(
+        self,
+        deployer: &Deployer,
+        consume: impl FnOnce(&mut dyn Read, &Path, Progress<'_>) -> io::Result<T> + Send + 'static,
+    ) -> Result<io::Result<T>, DeployError> {
+        let (sender, consumed) = start_consumer(deployer, consume);
+        let sent = self.send(deployer, sender).await;
+        let consumed = consumed.await;
+        sent.map(|()| consumed)
+    }
+
+    /// Sends the mount as a tar archive, and removes the container.
+    async fn send(self, deployer: &Deployer, out: mpsc::Sender<Vec<u8>>) -> Result<(), DeployError> {
+        let read =
+            deployer.interruptible(read_mount(deployer, &self.id, &self.source.to_string(), out)).await;
+        deployer.client.remove(&self.id, false).await?;
+        read
+    }
+}
+
+/// Runs `consume` in a thread, on the tar archive that the returned channel receives.
+fn start_consumer<T: Send + 'static>(
+    deployer: &Deployer,
+    consume: impl FnOnce(&mut dyn Read, &Path, Progress<'_>) -> io::Result<T> + Send + 'static,
+) -> (mpsc::Sender<Vec<u8>>, impl Future<Output = io::Result<T>>) {
+    let (sender, receiver) = mpsc::channel(QUEUE_LENGTH);
+    let consumed = deployer.in_thread(0, move |progress| {
+        consume(&mut ChannelReader::new(receiver), MOUNT_POINT.as_ref(), progress)
+    });
+    (sender, consumed)
 }
 
 /// Where a section of a new backup comes from.
@@ -150,17 +191,11 @@ pub(super) async fn read<T: Send + 'static>(
     output: &Path,
     consume: impl FnOnce(&mut dyn Read, &Path, Progress<'_>) -> io::Result<T> + Send + 'static,
 ) -> Result<Option<T>, DeployError> {
-    let (deployer, (sender, receiver)) = (transaction.deployer, mpsc::channel(QUEUE_LENGTH));
-    let consumed = deployer.in_thread(0, move |progress| {
-        consume(&mut ChannelReader::new(receiver), MOUNT_POINT.as_ref(), progress)
-    });
+    let deployer = transaction.deployer;
+    let (sender, consumed) = start_consumer(deployer, consume);
     let read = match input {
         SectionInput::Mount(source, image) => {
-            let mount = source.to_engine(&format!("/{MOUNT_POINT}"), true);
-            let id = create_copy_container(transaction, image, mount).await?;
-            let read = deployer.interruptible(read_mount(deployer, &id, &input.to_string(), sender)).await;
-            deployer.client.remove(&id, false).await?;
-            read
+            MountReader::create(transaction, source, image).await?.send(deployer, sender).await
         }
         SectionInput::Directory(path) => {
             let root = path.to_owned();
@@ -249,12 +284,27 @@ impl StagedData {
 }
 
 /// Where the engine or this process unpacks a section.
-struct Upload {
+pub(super) struct Upload {
     /// The mount of the copy container, and its image.
     through: Option<(Value, String)>,
     /// The directory to unpack in, and the name of the section's root there.
     dir: PathBuf,
     root: PathBuf,
+}
+
+/// The sending end of an upload.
+pub(super) struct UploadInput {
+    sender: mpsc::Sender<Vec<u8>>,
+    root: PathBuf,
+    emptied: BTreeSet<PathBuf>,
+}
+
+impl UploadInput {
+    /// Call it in a thread, because the sink blocks, even when it is dropped.
+    pub fn into_sink(self) -> SectionOutput {
+        let UploadInput { sender, root, emptied } = self;
+        Box::new(TarSink { tar: tar::Builder::new(ChannelWriter::buffered(sender)), root, emptied })
+    }
 }
 
 /// Fills empty volumes, and temporary paths beside the targets, in one pass over the archive. Sparse files take another.
@@ -263,7 +313,7 @@ pub(super) async fn stage(
     archive: &Arc<Archive>,
     all: &[&DataRestore],
 ) -> Result<Vec<StagedData>, DeployError> {
-    let (deployer, mount_point) = (transaction.deployer, format!("/{MOUNT_POINT}"));
+    let deployer = transaction.deployer;
     let (mut staged, mut outputs, mut uploads, mut fillers) =
         (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     if all.is_empty() {
@@ -282,49 +332,18 @@ pub(super) async fn stage(
             }
             volume => (volume.clone(), PathBuf::from(".")),
         };
-        let mut emptied = archive.sparse_files[data.section].clone();
-        if !emptied.is_empty() {
-            match local_path(deployer, &mounted).await? {
-                Some(dir) => {
-                    let root = dir.join(&root).components().collect();
-                    fillers.push((data.section, SparseFiller { root, files: emptied.clone() }));
-                }
-                None => {
-                    let remedy =
-                        "restore as root on the engine's machine, or run `fallocate --dig-holes` afterwards";
-                    deployer.reporter.notice(&format!(
-                        "the sparse files of {} are written in full; {remedy}",
-                        data.target
-                    ));
-                    emptied = BTreeSet::new();
-                }
-            }
-        }
-        let through = data.image.clone().map(|image| (mounted.to_engine(&mount_point, false), image));
-        let upload = match mounted {
-            MountSource::Path(dir) if through.is_none() => Upload { through, dir, root },
-            // Podman misses a mount below the directory.
-            _ if deployer.client.product() == EngineProduct::Podman => {
-                Upload { through, dir: mount_point.clone().into(), root }
-            }
-            // Docker ignores the owner of `.`, and refuses a link that points out of the directory.
-            _ => Upload {
-                through,
-                dir: "/".into(),
-                root: Path::new(MOUNT_POINT).join(root).components().collect(),
-            },
-        };
-        let (sender, receiver) = mpsc::channel(QUEUE_LENGTH);
-        outputs.push((data.section, (sender, upload.root.clone(), emptied)));
+        let sparse_files = &archive.sparse_files[data.section];
+        let filler = plan_holes(deployer, &data.target, &mounted, &root, sparse_files).await?;
+        let upload = Upload::new(deployer, &mounted, root, data.image.as_deref());
+        let (input, receiver) = upload.open(filler.as_ref());
+        fillers.extend(filler.map(|filler| (data.section, filler)));
+        outputs.push((data.section, input));
         uploads.push((data, upload, receiver));
     }
     uploads.sort_by_key(|(data, ..)| data.section);
     let reader = archive.clone();
     let extracted = deployer.in_thread(archive.size(), move |progress| {
-        reader.extract(progress, &mut |index| -> Option<SectionOutput> {
-            let (sender, root, emptied) = take_section(&mut outputs, index)?;
-            Some(Box::new(TarSink { tar: tar::Builder::new(ChannelWriter::buffered(sender)), root, emptied }))
-        })
+        reader.extract(progress, &mut |index| take_section(&mut outputs, index).map(UploadInput::into_sink))
     });
     let uploaded = async {
         for (data, upload, receiver) in uploads {
@@ -350,20 +369,102 @@ fn take_section<T>(all: &mut Vec<(usize, T)>, index: usize) -> Option<T> {
     all.iter().position(|(section, _)| *section == index).map(|at| all.swap_remove(at).1)
 }
 
+/// Returns the filler for the sparse `files` of `target`, which is `root` in `mounted`. Without one, they lose their holes.
+pub(super) async fn plan_holes(
+    deployer: &Deployer,
+    target: &MountSource,
+    mounted: &MountSource,
+    root: &Path,
+    files: &BTreeSet<PathBuf>,
+) -> Result<Option<SparseFiller>, DeployError> {
+    if files.is_empty() {
+        return Ok(None);
+    }
+    let Some(dir) = local_path(deployer, mounted).await? else {
+        let remedy = "restore as root on the engine's machine, or run `fallocate --dig-holes` afterwards";
+        deployer.reporter.notice(&format!("the sparse files of {target} are written in full; {remedy}"));
+        return Ok(None);
+    };
+    Ok(Some(SparseFiller { root: dir.join(root).components().collect(), files: files.clone() }))
+}
+
 /// The directory of a mount, if this process may write to any file there.
 async fn local_path(deployer: &Deployer, source: &MountSource) -> Result<Option<PathBuf>, DeployError> {
     let path = match source {
         MountSource::Path(path) => path.clone(),
         MountSource::Volume(name) => {
             let described = deployer.client.describe(&format!("/volumes/{}", percent_encode(name))).await?;
-            text(&described.unwrap_or_default()["Mountpoint"]).into()
+            let described = described.unwrap_or_default();
+            // The engine mounts such a volume only while a container uses it.
+            if VolumeSpec::from_engine(&described).is_external() {
+                return Ok(None);
+            }
+            text(&described["Mountpoint"]).into()
         }
     };
     Ok((deployer.host.is_local && rustix::process::geteuid().is_root() && path.is_dir()).then_some(path))
 }
 
+/// Deletes the files of a volume, as far as the engine can. The caller must check the result.
+///
+/// The API has no request for that, but an upload replaces a directory with a file of the same name. For the mount point,
+/// the engine deletes everything below it, and then fails to remove the busy directory. So it answers a success with an error.
+pub(super) async fn delete_files(
+    transaction: &mut Transaction<'_>,
+    volume: &MountSource,
+    image: &str,
+) -> Result<(), DeployError> {
+    let client = &transaction.deployer.client;
+    let action = format!("empty the {volume}");
+    let Upload { dir, root, .. } = Upload::new(transaction.deployer, volume, ".".into(), Some(image));
+
+    let mut tar = tar::Builder::new(Vec::new());
+    let packed =
+        FileEntry::private_file(0).write(&mut tar, &root, io::empty()).and_then(|()| tar.into_inner());
+    let packed = packed.map_err(|cause| DeployError::Failed(format!("cannot {action}: {cause}")))?;
+    let (sender, receiver) = mpsc::channel(1);
+    sender.try_send(packed).expect("a new channel is open and has room");
+    drop(sender);
+
+    let mount = volume.to_engine(&format!("/{MOUNT_POINT}"), false);
+    let id = create_copy_container(transaction, image, mount).await?;
+    // Not cancelled, because only the answer shows that the engine has stopped deleting.
+    match client.upload(&id, &dir.to_string_lossy(), receiver).await {
+        Ok(()) => {}
+        Err(error) if error.message().is_some() => tracing::debug!(%error, "deleted the files of a volume"),
+        Err(error) => return Err(DeployError::from_engine(&action, &error)),
+    }
+    Ok(client.remove(&id, false).await?)
+}
+
 impl Upload {
-    async fn run(
+    /// Plans the upload to `root` in `mounted`. Without an image, this process writes to a directory.
+    pub fn new(deployer: &Deployer, mounted: &MountSource, root: PathBuf, image: Option<&str>) -> Upload {
+        let mount_point = format!("/{MOUNT_POINT}");
+        let through = image.map(|image| (mounted.to_engine(&mount_point, false), image.to_owned()));
+        match mounted {
+            MountSource::Path(dir) if through.is_none() => Upload { through, dir: dir.clone(), root },
+            // Podman misses a mount below the directory.
+            _ if deployer.client.product() == EngineProduct::Podman => {
+                Upload { through, dir: mount_point.into(), root }
+            }
+            // Docker ignores the owner of `.`, and refuses a link that points out of the directory.
+            _ => Upload {
+                through,
+                dir: "/".into(),
+                root: Path::new(MOUNT_POINT).join(root).components().collect(),
+            },
+        }
+    }
+
+    /// Returns the input for the entries, and the channel for [`Upload::run`]. The files of `filler` get no content.
+    pub fn open(&self, filler: Option<&SparseFiller>) -> (UploadInput, mpsc::Receiver<Vec<u8>>) {
+        let (sender, receiver) = mpsc::channel(QUEUE_LENGTH);
+        let emptied = filler.map(|filler| filler.files.clone()).unwrap_or_default();
+        (UploadInput { sender, root: self.root.clone(), emptied }, receiver)
+    }
+
+    pub async fn run(
         self,
         transaction: &mut Transaction<'_>,
         target: &MountSource,

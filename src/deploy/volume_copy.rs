@@ -1,67 +1,37 @@
 //! Empties an existing volume for a restore, after making a *safety copy* of it, and undoes that.
 //!
-//! * The engine can neither rename a volume nor delete a file in one, so a shell in a copy container does the work.
+//! * The engine can neither rename a volume nor remove one that a stopped container mounts, so the volume stays, and its
+//!   files are copied and deleted.
+//! * A copy takes the way of a backup and a restore, through [`mount_data`]. It needs only the deployment's image, and keeps
+//!   the attributes that a backup keeps.
 //! * A volume is emptied only when no container runs on it, its copy is verified, and the journal names that copy.
 
-use serde_json::Value;
+use std::io::{self, Read};
+use std::path::Path;
 
+use super::archive::{self, Inventory, Progress};
 use super::engine_state::{EngineState, ExistingContainer};
-use super::group::balancer_image;
-use super::image::{self, Pull};
 use super::journal::SafetyCopy;
 use super::manifest::VolumeSpec;
+use super::mount_data::{self, MountReader, Upload};
+use super::plan::DataRestore;
 use super::spec::MountSource;
 use super::transaction::Transaction;
-use super::{DeployError, Deployer, mount_data, random_suffix};
+use super::{DeployError, Deployer, random_suffix};
 use crate::telemetry::failpoint;
 
-const SOURCE: &str = "/mcpp-from";
-const TARGET: &str = "/mcpp-to";
-
-/// Prepares a trial of the other scripts, in a container without volumes.
-const SAMPLE: &str = "mkdir /mcpp-from /mcpp-to; echo new >/mcpp-from/a; echo old >/mcpp-to/b";
-
-const EMPTY: &str = "find /mcpp-to -mindepth 1 -maxdepth 1 -exec rm -rf {} +";
-
-/// Compares names, types, modes, owners, link targets and contents. A failure adds a line that the other side lacks.
-const COPY: &str = r#"
-summary() {
-    cd "$1"
-    { find . -exec stat -c '%N %A %u %g' {} + && find . -type f -exec md5sum {} + || echo "$1"; } | sort | md5sum
+impl SafetyCopy {
+    /// The copy that must precede this restore, if its target is an existing volume.
+    pub(super) fn planned_for(data: &DataRestore) -> Option<SafetyCopy> {
+        Some(SafetyCopy {
+            volume: data.target.volume_name()?.to_owned(),
+            copy: data.safety_copy.clone()?,
+            image: data.image.clone()?,
+        })
+    }
 }
-cp -a /mcpp-from/. /mcpp-to/
-sync -f /mcpp-to 2>/dev/null || sync
-[ "$(summary /mcpp-from)" = "$(summary /mcpp-to)" ] || { echo "the copy differs" >&2; exit 1; }"#;
 
 impl Transaction<'_> {
-    /// Finds an image that can copy volumes: one of `candidates`, or else the balancer's, which it pulls if need be.
-    pub(super) async fn find_shell_image(&mut self, candidates: &[&String]) -> Result<String, DeployError> {
-        let trial = format!("{SAMPLE}\n{EMPTY}{COPY}");
-        for image in candidates {
-            match self.run_script(image, Vec::new(), &trial, "find the tools").await {
-                Err(DeployError::Failed(_)) => {}
-                other => return other.map(|()| (*image).clone()),
-            }
-        }
-
-        let fallback = balancer_image();
-        let provided = async {
-            if image::describe(&self.deployer.client, &fallback).await?.is_none() {
-                self.deployer
-                    .pull(&Pull { reference: image::with_tag(&fallback, "latest"), tag_as: None })
-                    .await?;
-            }
-            self.run_script(&fallback, Vec::new(), &trial, &format!("use {fallback}")).await
-        };
-        match provided.await {
-            Err(DeployError::Failed(why)) => Err(DeployError::Failed(format!(
-                "replacing the data of a volume needs an image with sh, cp and find, and the deployment's has none: {why}; \
-                 name such an image, as busybox, in MCPP_BALANCER_IMAGE"
-            ))),
-            other => other.map(|()| fallback),
-        }
-    }
-
     /// Copies a volume to a new one, and then empties it.
     pub(super) async fn empty_volume(&mut self, safety: &SafetyCopy) -> Result<(), DeployError> {
         let SafetyCopy { volume, copy, image } = safety;
@@ -76,55 +46,76 @@ impl Transaction<'_> {
             )));
         }
         self.announce_overwrite(safety)?;
-        self.run_script(image, vec![mount(volume, TARGET)], EMPTY, &format!("empty the volume {volume}"))
-            .await?;
+
+        let target = MountSource::Volume(volume.clone());
+        mount_data::delete_files(self, &target, image).await?;
+        if self.read_inventory(image, &target).await?.summary.has_data() {
+            return Err(DeployError::Failed(format!(
+                "cannot empty the volume {volume}: the engine has left files in it; remove the volume, and try again"
+            )));
+        }
         failpoint::point("transaction-emptied");
         Ok(())
     }
 
-    /// Makes the volume `to` a verified copy of `from`.
+    /// Copies the files of `from` to the empty volume `to`, and verifies that both have the same.
     async fn copy_volume(&mut self, image: &str, from: &str, to: &str) -> Result<(), DeployError> {
-        let mounts = vec![mount(from, SOURCE), mount(to, TARGET)];
-        self.run_script(image, mounts, &format!("{EMPTY}{COPY}"), &format!("copy the volume {from} to {to}"))
+        let deployer = self.deployer;
+        let source = MountSource::Volume(from.to_owned());
+        let target = MountSource::Volume(to.to_owned());
+        let action = format!("copy the volume {from} to {to}");
+
+        let original = self.read_inventory(image, &source).await?;
+        let filler =
+            mount_data::plan_holes(deployer, &target, &target, Path::new("."), &original.sparse_files)
+                .await?;
+
+        let upload = Upload::new(deployer, &target, ".".into(), Some(image));
+        let (input, receiver) = upload.open(filler.as_ref());
+        let reader = MountReader::create(self, &source, image).await?;
+        let reading = reader.read(deployer, move |tar, root, progress| {
+            archive::unpack(tar, root, progress, input.into_sink().as_mut())
+        });
+        let (read, uploaded) = tokio::join!(reading, upload.run(self, &target, receiver));
+
+        // A failure of either end also breaks off the stream between them, so that error comes last.
+        let streamed = read?;
+        uploaded?;
+        streamed.map_err(|cause| DeployError::Failed(format!("cannot {action}: {cause}")))?;
+
+        if let Some(mut filler) = filler {
+            self.read_volume(image, &source, &action, move |tar, root, progress| {
+                archive::unpack(tar, root, progress, &mut filler)
+            })
+            .await?;
+        }
+
+        if self.read_inventory(image, &target).await?.fingerprint != original.fingerprint {
+            return Err(DeployError::Failed(format!(
+                "cannot {action}: the copy differs; stop any program that writes to them, and try again"
+            )));
+        }
+        Ok(())
+    }
+
+    async fn read_inventory(&mut self, image: &str, volume: &MountSource) -> Result<Inventory, DeployError> {
+        let action = format!("read the {volume}");
+        self.read_volume(image, volume, &action, |tar, root, progress| Inventory::read(tar, root, progress))
             .await
     }
 
-    /// Runs a script to its first failure. `action` completes "cannot …".
-    async fn run_script(
+    /// Passes a volume to `consume`, as a tar archive and the name of its root. `action` completes "cannot …".
+    async fn read_volume<T: Send + 'static>(
         &mut self,
         image: &str,
-        mounts: Vec<Value>,
-        script: &str,
+        volume: &MountSource,
         action: &str,
-    ) -> Result<(), DeployError> {
-        let deployer = self.deployer;
-        let id =
-            mount_data::create_for_command(self, image, mounts, &["sh", "-e", "-c", &with_heartbeat(script)])
-                .await?;
-
-        let finished = async {
-            match deployer.client.run_to_exit(&id).await {
-                Ok((Some(0), _)) => Ok(()),
-                Ok((_, errors)) => {
-                    let cause = errors.lines().next().unwrap_or("its shell has failed");
-                    Err(DeployError::Failed(format!("cannot {action}: {cause:.500}")))
-                }
-                Err(error) => Err(DeployError::from_engine(action, &error)),
-            }
-        };
-        let result = deployer.interruptible(finished).await;
-        deployer.client.remove(&id, false).await?;
-        result
+        consume: impl FnOnce(&mut dyn Read, &Path, Progress<'_>) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, DeployError> {
+        let reader = MountReader::create(self, volume, image).await?;
+        let consumed = reader.read(self.deployer, consume).await?;
+        consumed.map_err(|cause| DeployError::Failed(format!("cannot {action}: {cause}")))
     }
-}
-
-/// A long copy is silent, and the client gives up on a silent container.
-fn with_heartbeat(script: &str) -> String {
-    format!("while sleep 60; do echo; done 2>/dev/null &\n{script}")
-}
-
-fn mount(volume: &str, target: &str) -> Value {
-    MountSource::Volume(volume.to_owned()).to_engine(target, target == SOURCE)
 }
 
 impl Deployer {
@@ -162,7 +153,13 @@ impl Deployer {
         }
 
         self.reporter.notice(&format!("putting back the data of the volume {volume}"));
-        deployer.transaction(async |transaction| transaction.copy_volume(image, copy, volume).await).await?;
+        let put_back = deployer.transaction(async |transaction| {
+            // Files that the engine cannot delete do no harm if they are the original ones, and the copy verifies that.
+            mount_data::delete_files(transaction, &MountSource::Volume(volume.clone()), image).await?;
+            transaction.copy_volume(image, copy, volume).await
+        });
+        put_back.await?;
+
         for user in &users {
             self.client.start(&user.id).await?;
         }

@@ -9,12 +9,16 @@ use crate::deploy::facts;
 use crate::faults::Disk;
 use crate::harness::services::{BUSYBOX, Engine, docker, podman};
 use crate::harness::site::Site;
-use crate::harness::{require_failpoints, wait_until, write_file};
+use crate::harness::{require_failpoints, test_dir, wait_until, write_file};
 
 /// Files of every kind, below the current directory.
 const FILL: &str = r#"long=$(printf %0150d 7); mkdir -p db/empty "$long/é" && echo first >'db/a file' && ln 'db/a file' "$long/hard" &&
     head -c 3000000 /dev/urandom >blob && ln -s ../../.././out db/link && ln -s "$long/hard" far && mkfifo pipe &&
     chown -R 1234:3000000 db && chmod 2750 db && chmod 640 'db/a file' && chown 77:78 . && chmod 751 ."#;
+
+/// Changes, removes and adds files after [`FILL`].
+const DAMAGE: &str = "echo damaged >blob && echo new >.hidden && rm far && chmod 700 . && mkdir -p late/deep &&
+    echo new >late/deep/tool && chown 5:6 late/deep/tool && chmod 4755 late/deep/tool && ln -s /bin late/link && chmod 0 late";
 
 /// A site with one deployment and its data, backed up in `b.tar.gz`.
 fn backed_up(engine: Engine) -> Site {
@@ -243,6 +247,12 @@ fn sparse_files_keep_their_holes() {
         site.mcpp("restore b.tar.gz").output().assert_code(0);
         assert_eq!(state(), before);
         assert!(data.join("f").metadata().unwrap().blocks() < 100);
+
+        let measure = "md5sum g; stat -c '%s %h %u %a %Y' f; du -m f";
+        let original = in_volume(&site, name, measure);
+        site.mcpp("restore b.tar.gz --force").output().assert_code(0);
+        let copies = volumes_with(&site, "before-restore");
+        assert_eq!(Vec::from_iter(copies.iter().map(|copy| in_volume(&site, copy, measure))), [original]);
     }
 }
 
@@ -418,24 +428,19 @@ fn with_damaged_volume(engine: Engine) -> (Site, String) {
     site.shell(&format!("cd /db && {FILL}"));
     site.mcpp("backup SITE --include-data -o b.tar.gz").output().assert_code(0);
     let saved = volume_files(&site, &site.name);
-    site.shell("cd /db && echo damaged >blob && echo new >.hidden && rm far && chmod 700 .");
+    site.shell(&format!("cd /db && {DAMAGE}"));
     (site, saved)
 }
 
+/// Runs a script in the root of a volume.
+fn in_volume(site: &Site, volume: &str, script: &str) -> String {
+    let mount = format!("--volume={volume}:/db");
+    site.engine.cli(["run", "--rm", "--network=none", "--workdir=/db", &mount, BUSYBOX, "sh", "-c", script])
+}
+
 fn volume_files(site: &Site, volume: &str) -> String {
-    let script =
-        "cd /db; { find . -exec stat -c '%N %A %u %g' {} +; find . -type f -exec md5sum {} +; } | sort";
-    site.engine.cli([
-        "run",
-        "--rm",
-        "--network=none",
-        "-v",
-        &format!("{volume}:/db"),
-        BUSYBOX,
-        "sh",
-        "-c",
-        script,
-    ])
+    let script = "{ find . -exec stat -c '%N %A %u %g' {} +; find . -type f -exec md5sum {} +; } | sort";
+    in_volume(site, volume, script)
 }
 
 fn volumes_with(site: &Site, infix: &str) -> Vec<String> {
@@ -472,6 +477,43 @@ fn a_volume_is_restored_under_its_name_and_its_other_users_are_asked_for() {
         site.mcpp("restore b.tar.gz").output().assert_code(0);
         assert_eq!(volume_files(&site, name), saved);
     }
+}
+
+#[test]
+#[ignore = "needs docker"]
+fn a_volume_is_replaced_and_put_back_without_a_shell_or_another_image() {
+    require_failpoints();
+    let site = Site::guarded(docker());
+    let (name, image) = (&site.name, site.image());
+    let context = test_dir();
+    let recipe = format!("FROM scratch\nLABEL site={name}\nCOPY --from={BUSYBOX} /bin/busybox /sleep");
+    write_file(context.path(), "Dockerfile", recipe);
+    site.engine.cli(["rmi", &image]);
+    site.engine.cli(["build", "--quiet", "--tag", &image, context.path().to_str().unwrap()]);
+    let server = format!(
+        "run -d --stop-signal=KILL --name={name} --label=template={name} --network=none -v {name}:/db {image} /sleep 999"
+    );
+    site.engine.cli(server.split(' '));
+
+    in_volume(&site, name, FILL);
+    site.mcpp("backup SITE --include-data -o b.tar.gz").output().assert_code(0);
+    let saved = volume_files(&site, name);
+    in_volume(&site, name, DAMAGE);
+    let damaged = volume_files(&site, name);
+    let mcpp = |line| site.mcpp(line).env("MCPP_BALANCER_IMAGE", "127.0.0.1:1/absent");
+
+    let killed = mcpp("restore b.tar.gz --force").failpoint("transaction-emptied", 1).output();
+    killed.assert_aborted_at("the empty volume");
+    assert_eq!(in_volume(&site, name, "ls -A"), "");
+    mcpp("start SITE-absent").output().assert_stderr_contains("putting back the data");
+    assert_eq!(volume_files(&site, name), damaged);
+    assert_eq!(site.container()["State"]["Running"], true);
+
+    mcpp("restore b.tar.gz --force").output().assert_code(0);
+    assert_eq!(volume_files(&site, name), saved);
+    let copies = volumes_with(&site, "before-restore");
+    assert_eq!(Vec::from_iter(copies.iter().map(|copy| volume_files(&site, copy))), [damaged]);
+    assert_eq!(site.container()["State"]["Running"], true);
 }
 
 #[test]
@@ -523,21 +565,14 @@ fn a_volume_has_its_old_data_or_the_backups_after_a_kill_at_any_step() {
 
         // The recovery is killed too, and a container has written to the volume meanwhile.
         restore("transaction-emptied", 1).output().assert_aborted_at("the empty volume");
-        site.engine.cli([
-            "run",
-            "--rm",
-            "--network=none",
-            "-v",
-            &format!("{}:/db", site.name),
-            BUSYBOX,
-            "touch",
-            "/db/late",
-        ]);
+        in_volume(&site, &site.name, "touch meanwhile");
         site.mcpp("start SITE").failpoint("transaction-step", 3).output().assert_aborted_at("a step");
         site.mcpp("start SITE").output().assert_code(0);
         assert_undone("two kills");
         assert!(
-            volumes_with(&site, "restored").iter().any(|kept| volume_files(&site, kept).contains("late"))
+            volumes_with(&site, "restored")
+                .iter()
+                .any(|kept| volume_files(&site, kept).contains("meanwhile"))
         );
 
         for count in 1.. {

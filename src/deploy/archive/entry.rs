@@ -8,7 +8,7 @@ use std::path::{Component, Path, PathBuf};
 
 use ring::digest::{Context, Digest, SHA256};
 use tar::{Builder, EntryType, Header};
-use xxhash_rust::xxh3::xxh3_128;
+use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 use super::Counted;
 
@@ -301,6 +301,43 @@ impl SectionCheck {
     /// Returns the extent, the checksum and the sparse files.
     pub fn finish(self) -> (SectionSummary, String, BTreeSet<PathBuf>) {
         (self.summary, to_hex(self.hash.finish()), self.sparse_files)
+    }
+}
+
+/// Tells whether two directories have the same names, types, modes, owners, link targets and contents.
+///
+/// It is a sum, because `tar` lists files in the order of their directory. That order also decides which of a file's hard
+/// links has the content, so a name and its file are separate terms.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(in crate::deploy) struct TreeFingerprint(u128);
+
+impl TreeFingerprint {
+    /// Adds an entry, and reads all of its content.
+    pub(super) fn add(&mut self, entry: &FileEntry, content: &mut dyn Read) -> io::Result<()> {
+        self.0 = self.0.wrapping_add(xxh3_128(entry.path.as_os_str().as_bytes()));
+        if entry.kind == EntryType::Link {
+            return Ok(());
+        }
+
+        let FileEntry { kind, mode, owner, device, size, .. } = *entry;
+        let mut file = Xxh3::new();
+        for number in
+            [kind.as_byte().into(), mode.into(), owner.0, owner.1, device.0.into(), device.1.into(), size]
+        {
+            file.update(&u64::to_le_bytes(number));
+        }
+        file.update(entry.link.components().collect::<PathBuf>().as_os_str().as_bytes());
+
+        let mut buffer = [0; 2 * HOLE_SIZE];
+        loop {
+            let length = content.read(&mut buffer)?;
+            if length == 0 {
+                break;
+            }
+            file.update(&buffer[..length]);
+        }
+        self.0 = self.0.wrapping_add(file.digest128());
+        Ok(())
     }
 }
 

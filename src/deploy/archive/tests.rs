@@ -56,6 +56,25 @@ fn gunzip(bytes: &[u8]) -> Vec<u8> {
     plain
 }
 
+#[test]
+fn a_fingerprint_depends_on_the_files_but_not_on_their_order() {
+    use EntryType::{Directory, Link, Regular, Symlink};
+    let fingerprint = |files: &[(&str, EntryType, &str)]| {
+        let mut items = vec![item("root", Directory, "")];
+        items.extend(files.iter().map(|(path, kind, rest)| item(path, *kind, rest)));
+        Inventory::read(to_tar(&items).as_slice(), Path::new("root"), &|_| Ok(())).unwrap().fingerprint
+    };
+    let (file, hard, soft) =
+        (("root/a", Regular, "one"), ("root/b", Link, "root/a"), ("root/c", Symlink, "a"));
+    let original = fingerprint(&[file, hard, soft]);
+
+    assert_eq!(fingerprint(&[soft, ("root/b", Regular, "one"), ("root/a", Link, "root/b")]), original);
+    assert_ne!(fingerprint(&[file, soft]), original);
+    assert_ne!(fingerprint(&[("root/a", Regular, "two"), hard, soft]), original);
+    assert_ne!(fingerprint(&[file, hard, ("root/c", Symlink, "b")]), original);
+    assert_ne!(fingerprint(&[file, hard, ("root/d", Symlink, "a")]), original);
+}
+
 /// A backup with one section, whose root is `root`.
 fn write(items: &[Item]) -> io::Result<Vec<u8>> {
     let file = tempfile::NamedTempFile::new()?;
