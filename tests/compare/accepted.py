@@ -23,7 +23,7 @@ class Kind(Enum):
 
 @dataclass(frozen=True)
 class Change:
-    """One row of an entry's `changes`. All texts but the reason are patterns."""
+    """One row of an entry's `changes`. Each tuple but the releases has patterns, of which one must match."""
 
     kind: Kind
     reason: str
@@ -31,18 +31,18 @@ class Change:
     cases: tuple[str, ...]
     logs: tuple[str, ...]
     keys: tuple[str, ...]
-    record: str
-    old: str
-    new: str
+    record: tuple[str, ...]
+    old: tuple[str, ...]
+    new: tuple[str, ...]
 
     def covers_case(self, case: str) -> bool:
-        return any(matches(pattern, case) for pattern in self.cases)
+        return matches(self.cases, case)
 
     def covers(self, case: str, difference: Difference) -> bool:
         return (
             self.covers_case(case)
-            and any(matches(pattern, difference.place.key) for pattern in self.keys)
-            and any(matches(pattern, difference.place.log) for pattern in self.logs)
+            and matches(self.keys, difference.place.key)
+            and matches(self.logs, difference.place.log)
             and matches(self.record, difference.place.record)
             and matches(self.old, difference.old)
             and matches(self.new, difference.new)
@@ -51,12 +51,13 @@ class Change:
 
 @cache
 def compiled(pattern: str) -> re.Pattern[str]:
-    return re.compile(".*".join(map(re.escape, pattern.split("*"))), re.DOTALL)
+    """Only `*` is special, because keys and values are full of brackets. mcpp's own `<*>` stands for itself."""
+    literals = re.split(r"(?<!<)\*|\*(?!>)", pattern)
+    return re.compile(".*".join(map(re.escape, literals)), re.DOTALL)
 
 
-def matches(pattern: str, text: str) -> bool:
-    """Only `*` is special, because keys and values are full of brackets."""
-    return compiled(pattern).fullmatch(text) is not None
+def matches(patterns: tuple[str, ...], text: str) -> bool:
+    return any(compiled(pattern).fullmatch(text) for pattern in patterns)
 
 
 def parse(text: str, known_releases: list[str]) -> list[Change]:
@@ -85,9 +86,9 @@ def parse_entry(entry: Json, known_releases: list[str]) -> list[Change]:
             cases=as_tuple(settings["cases"]),
             logs=as_tuple(settings["logs"]),
             keys=as_tuple(row["key"]),
-            record=settings["record"],
-            old=row["old"],
-            new=row["new"],
+            record=as_tuple(settings["record"]),
+            old=as_tuple(row["old"]),
+            new=as_tuple(row["new"]),
         )
         check_change(change, known_releases)
         changes.append(change)
@@ -115,5 +116,5 @@ def check_change(change: Change, known_releases: list[str]) -> None:
         raise ValueError("its reason is empty; say why the new answer is right")
     if "*" in change.cases or "*" in change.keys:
         raise ValueError("it accepts any case or any key; name them")
-    if change.old == change.new == change.record == "*" and "*" in change.logs:
+    if all("*" in patterns for patterns in (change.old, change.new, change.record, change.logs)):
         raise ValueError("it accepts any value in any log; name a value, a record or the logs")

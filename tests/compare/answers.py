@@ -12,6 +12,7 @@ import time
 import urllib.request
 from dataclasses import dataclass
 from functools import cache
+from itertools import chain
 from pathlib import Path
 from subprocess import DEVNULL, PIPE
 
@@ -85,12 +86,16 @@ def ask_pipeline(binary: Path, case: Case, inputs: Path, environment: dict[str, 
     for path in home.glob("out/*.ndjson"):
         events[path.stem] = parse_lines(path.read_text())
 
+    if not case.has_stable_ids:
+        for record in chain.from_iterable(events.values()):
+            record["id"] = "…"
+
     # Requests overtake each other, and so do the partitions in a file.
     content: Record = {sink: sorted(records, key=delivery_order) for sink, records in events.items() if records}
     for sink, series in capture.series.items():
         content[sink] = by_metric([dict(labels) | {"value": value} for labels, value in sorted(series.items())])
     if done.stdout:
-        content["summary"] = parse_lines(done.stdout)
+        content["summary"] = parse_lines(done.stdout.replace(f"{inputs}/pipelines/../", ""))
 
     return Answer(done.returncode, content, done.stderr)
 
@@ -141,7 +146,7 @@ def post_all(requests: list[Path], port: int, process: subprocess.Popen[str]) ->
 
 def delivery_order(record: Record) -> list[str]:
     if "id" in record:
-        return [log_of(record), str(record["id"])]
+        return [log_of(record), str(record["id"]), str(record.get("message"))]
     return [log_of(record), text_of(record)]
 
 

@@ -37,5 +37,7 @@ class Case:
     restores: str | None = None
     # The answer is that of the last run. An earlier one builds an archive's index.
     runs: int = 1
+    # The events of `aggregate` have other ids in each run.
+    has_stable_ids: bool = True
     # Files to post to a pipeline's `otlp` source, which runs until it has answered them.
     posts: tuple[str, ...] = ()

@@ -68,12 +68,31 @@ def compare_values(old: Json, new: Json, place: Place) -> Iterator[Difference]:
         yield from compare_objects(old, new, place)
     elif are_records(old) and are_records(new):
         yield from compare_records(old, new, place)
+    elif are_names(old) and are_names(new) and set(old) != set(new):
+        yield from compare_names(old, new, place)
     elif not are_equal(old, new):
         yield Difference(place, text_of(old), text_of(new))
 
 
 def are_records(value: Json) -> bool:
     return isinstance(value, list) and all(isinstance(element, dict) for element in value)
+
+
+def are_names(value: Json) -> bool:
+    return isinstance(value, list) and all(isinstance(element, str) for element in value) and len(set(value)) == len(value)
+
+
+def compare_names(old: list[str], new: list[str], place: Place) -> Iterator[Difference]:
+    """Yields one difference for each name that a list lacks, and one if the others have another order."""
+    of_element = replace(place, key=place.key + "[]")
+    for name in old:
+        if name not in new:
+            yield Difference(of_element, text_of(name), ABSENT)
+    for name in new:
+        if name not in old:
+            yield Difference(of_element, ABSENT, text_of(name))
+
+    yield from compare_values([name for name in old if name in new], [name for name in new if name in old], place)
 
 
 def are_equal(old: Json, new: Json) -> bool:

@@ -150,7 +150,8 @@ def compare(comparison: Comparison, selected: list[Case], left_out: list[Case]) 
 
     unused = unused_changes(comparison.changes, judgements, left_out)
     for change in unused:
-        print(f"unused: {', '.join(change.keys)} from {change.old} to {change.new} in {', '.join(change.cases)}")
+        print(f"unused: {', '.join(change.keys)} in {', '.join(change.cases)}")
+        print(f"  old: {' or '.join(change.old)}\n  new: {' or '.join(change.new)}")
         print(f"  no difference matches it; remove {comparison.release.name} from it in {accepted.FILE.name}\n")
 
     counts = Counter(judgement.verdict for judgement in judgements)

@@ -9,6 +9,7 @@ The standard library has no YAML parser. The rewriting relies on the files' inde
 
 import re
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 from case import Case, Output
@@ -58,10 +59,10 @@ def write_all(shipped: Path, inputs: Path) -> Iterator[Case]:
         path = f"pipelines/{name}.yaml"
         (inputs / path).write_text(text)
 
+        case = Case(f"pipelines/{name}", ("run", path, "--once"), Output.PIPELINE, has_stable_ids="aggregate:" not in text)
         if OTLP in text:
-            yield Case(f"pipelines/{name}", ("run", path), Output.PIPELINE, posts=tuple(requests))
-        else:
-            yield Case(f"pipelines/{name}", ("run", path, "--once"), Output.PIPELINE)
+            case = replace(case, arguments=("run", path), posts=tuple(requests))
+        yield case
 
 
 def file_sources(inputs: Path, pattern: str) -> str:

@@ -61,6 +61,10 @@ class Differ(unittest.TestCase):
         self.assertEqual(found(records, records[:1] + records[2:]), [("[]", '{"message":"1"}', "absent")])
         self.assertEqual(found(records[1:], records), [("[]", "absent", '{"message":"0"}')])
 
+    def test_list_of_names_differs_by_name(self) -> None:
+        self.assertEqual(found(["a", "b"], ["b", "c"]), [("[]", '"a"', "absent"), ("[]", "absent", '"c"')])
+        self.assertEqual(found(["a", "b"], ["b", "a"]), [("", '["a","b"]', '["b","a"]')])
+
     def test_duplicate_is_a_difference(self) -> None:
         self.assertEqual(len(found([READY], [READY, READY])), 1)
 

@@ -133,22 +133,25 @@ def numbered(key: str, levels: list[int] | list[str], **members: object) -> str:
 
 
 def numeric_levels() -> dict[str, str]:
-    """Each message names its number and its log, because the output of `logs` names no file."""
+    """Each message names its number and its log, because the output of `logs` names no file.
+
+    No name has the word `syslog`, which mcpp may take for a sign of the scale.
+    """
     chance = random.Random(SEED)
     syslog = [6, 7, *chance.choices([4, 5, 6, 7], k=18), 3, 2, 1, 0, 6]
     headers = [f"<{8 + level}>1 {second(at)} node-1 shop 7 - - number {level} in LOG" for at, level in enumerate(syslog)]
 
     logs = {
-        "syslog-numbers": numbered("level", syslog),
-        "syslog-worst-only": numbered("level", [6, 7, 6, 4, 2, 1, 0]),
-        "syslog-severity": numbered("severity", syslog),
-        "syslog-priority": numbered("priority", syslog),
-        "syslog-headers": lines(headers),
+        "digits-level": numbered("level", syslog),
+        "digits-worst-only": numbered("level", [6, 7, 6, 4, 2, 1, 0]),
+        "digits-severity": numbered("severity", syslog),
+        "digits-priority": numbered("priority", syslog),
+        "digits-headers": lines(headers),
         "gelf": numbered("level", syslog, version="1.1", host="node-1", short_message="a step"),
         "journald": numbered("PRIORITY", [str(level) for level in syslog], _SYSTEMD_UNIT="shop.service"),
         "lone-priority": numbered("priority", [3]),
         "pino": numbered("level", [10, 20, 30, 40, 50, 60, 30], pid=7, hostname="node-1"),
-        "clean-syslog": numbered("level", [6, 7, 5, 4, 6]),
+        "clean-digits": numbered("level", [6, 7, 5, 4, 6]),
         "clean-zero-and-one": numbered("level", chance.choices([0, 1], k=12)),
         "clean-pino": numbered("level", chance.choices([20, 30, 40], k=8), pid=7, hostname="node-1"),
     }
