@@ -29,7 +29,9 @@ pub fn check(input: &[u8]) {
         assert_located(condition.check(&schema));
         assert_located(condition.check_missing(None, &schema));
         assert_located(value.check(&schema).1);
-        _ = condition.literals(&schema, &|_| None);
+        _ = condition
+            .requirement(mcpp::expr::Upstream { schema: &schema, stage_literals: &|_| None })
+            .to_literals();
     }
 
     // The last record stays open, so one more line ends it.

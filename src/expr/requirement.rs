@@ -67,7 +67,9 @@ fn of_producer(name: &FieldRef, upstream: Upstream<'_>) -> Requirement {
     };
 
     match (upstream.stage_literals)(&known.from) {
-        Some(literals) => Requirement::Stage(literals),
+        Some(literals) => {
+            Requirement::Any(vec![Requirement::Stage(literals.texts), Requirement::Level(literals.levels)])
+        }
         None => {
             Requirement::Unknown(format!("`{}` comes from `{}`, not from the text", name.text, known.from))
         }

@@ -1,6 +1,7 @@
 //! Predicate pushdown: literals that can be searched in raw text before parsing.
 //!
-//! * [`RequiredLiterals`] never change a result: a record without any of them cannot affect later stages.
+//! * [`RequiredLiterals`] never change a result: a record without any of them cannot affect later stages. The
+//!   [module](super) has the one exception.
 //! * They contain only characters that no JSON encoder escapes, so they also match escaped text. A leading quote is
 //!   allowed, because its backslash precedes the match.
 //! * They describe the record after joining and unwrapping. A byte search must fall back to the normal path if the raw
@@ -45,7 +46,9 @@ impl Requirement {
                 parts.to_literals().map_err(|_| format!("no literal is in every match of `{source}`"))
             }
             Requirement::Level(levels) => Ok(RequiredLiterals::levels(levels.iter().copied())),
-            Requirement::Stage(literals) => Ok(literals.clone()),
+            Requirement::Stage(texts) => {
+                Ok(RequiredLiterals { texts: texts.clone(), levels: BTreeSet::new() })
+            }
             Requirement::Server(_) => Err(String::new()),
             Requirement::Unknown(reason) => Err(reason.clone()),
         }

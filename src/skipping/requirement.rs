@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 
 use regex_syntax::hir::{Class, Hir, HirKind};
 
-use super::RequiredLiterals;
 use crate::event::Level;
 
 /// The letters outside ASCII that `(?i)` takes for ASCII ones: the long s and the Kelvin sign.
@@ -33,8 +32,8 @@ pub enum Requirement {
     Level(BTreeSet<Level>),
     /// This deployment.
     Server(String),
-    /// The literals without which a stage does not set a field.
-    Stage(RequiredLiterals),
+    /// One of the literals without which a stage does not set a field.
+    Stage(BTreeSet<Box<str>>),
     /// Nothing that is known, for this reason.
     Unknown(String),
 }

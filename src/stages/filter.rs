@@ -468,7 +468,8 @@ mod tests {
         ] {
             let found = FilterPattern::new(pattern)
                 .unwrap()
-                .required_literals()
+                .requirement()
+                .to_literals()
                 .ok()
                 .map(|needles| needles.to_string());
             assert_eq!(found.as_deref(), needles, "{pattern}");
