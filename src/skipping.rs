@@ -1,7 +1,7 @@
 //! Decides which text a run need not parse. Nothing here performs I/O.
 //!
 //! * A decision only saves work. The stages still select the events, so a reader may always pass more text.
-//! * A count or a check uses no decision that can miss a record of a file that the user has named.
+//! * A count or a check never relies on the order of a file that the user has named.
 //! * `--no-seek` leaves only the prefilter, and `mcpp tap` turns that off.
 //!
 //! A condition or a pattern is analysed once, into a [`Requirement`]. The prefilter reads that as [`RequiredLiterals`],
@@ -23,8 +23,7 @@
 //!
 //! **The search for words** ([`block_search`]) rules out a block of raw text. It is exact for the selected records,
 //! because it sees through escapes, colours, and wrapped or split lines, and `input/file_reader/read_plan.rs` adds
-//! whole records around each hit. It can miss the facts of far earlier lines that the [`Dependence`] does not ask for,
-//! and a scale of levels that neither the log's first lines nor the margins show.
+//! whole records around each hit. It can miss the facts of far earlier lines that the [`Dependence`] does not ask for.
 //!
 //! **The search by time** ([`TimeSearch`], run by `input/file_reader/start_search.rs`) is a binary search that samples
 //! confirm. It is exact if times go back by less than its lead, as in the log that a container engine writes. In any

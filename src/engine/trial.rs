@@ -21,6 +21,7 @@ use crate::plan::{Plan, PlannedStage};
 use crate::skipping::Word;
 use crate::skipping::block_search::BlockSearch;
 use crate::stages::extract::Extract;
+use crate::stages::parse::low_digit;
 use crate::text::ndjson;
 
 use super::stage_runner::{self, BatchInput};
@@ -106,6 +107,9 @@ fn add_records(batch: &Batch, is_open: bool, outline: &mut Outline) {
             has_header: has_own_format && has_parts && !batch.text.stored(row.raw).starts_with(b" "),
             is_open,
             is_exported: row.flags.has(RowFlags::EXTRACTED),
+            needs_scale: row.flags.has(RowFlags::JSON)
+                && !row.flags.has(RowFlags::EXTRACTED)
+                && low_digit(batch.text.stored(row.raw)).is_some(),
             is_derived: batch.is_derived_call(at),
         }
     }));

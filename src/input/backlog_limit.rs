@@ -180,6 +180,8 @@ pub struct OutlinedRecord {
     pub is_open: bool,
     /// Whether mcpp has exported it, with its call.
     pub is_exported: bool,
+    /// Whether its level is a digit whose meaning any earlier record may have decided.
+    pub needs_scale: bool,
     /// Whether it is an exported call, and no line of a log.
     pub is_derived: bool,
 }

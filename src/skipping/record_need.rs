@@ -40,7 +40,7 @@ pub enum Purpose {
 pub enum Dependence {
     /// The text of the selected records.
     Text,
-    /// Also their calls, whose names and outcomes may stem from any earlier line.
+    /// Also their calls and levels, which may stem from any earlier line.
     Calls,
     /// Also the calls of other records.
     #[default]

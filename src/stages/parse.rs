@@ -30,6 +30,7 @@ use std::sync::{Arc, OnceLock};
 
 use regex::bytes::Regex;
 
+pub use level_scale::low_digit;
 pub use literal_filter::LiteralFilter;
 pub use settings::{DateOrder, GrokPatterns, Multiline, ParseOptions, ParseSettings};
 pub use state::ParseState;

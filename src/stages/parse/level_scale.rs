@@ -10,12 +10,16 @@
 use serde::{Deserialize, Serialize};
 
 use crate::event::Level;
+use crate::stages::fields::key_aliases::{KeyRole, role};
 
 /// The prefilter skips no JSON record until this many have shown that a stream has no digits for levels.
 const SAMPLED_DOCUMENTS: u8 = 100;
 
 /// A log counts upwards once it has this many records at 0 or 1. No program has so many emergencies before its first INFO.
 const UPWARD_RECORDS: u8 = 20;
+
+/// A `priority` shows syslog's scale after this many records at 6 or 7. A queue's own would also have had a low one.
+const SYSLOG_PRIORITIES: u8 = 10;
 
 /// The scale, as far as the records have shown it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -27,14 +31,50 @@ pub enum LevelScale {
         documents: u8,
     },
     /// The digits fit both scales.
-    Open {
-        /// The number of records at 0 or 1.
-        lowest: u8,
-    },
+    Open(Digits),
     /// 0 and 1 are harmless. Loggers disagree about the other digits.
     Upwards,
     /// 0, 1 and 2 are fatal.
     Syslog,
+}
+
+/// The digits of a log whose scale is open.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Digits {
+    /// The number of records at 0 or 1.
+    lowest: u8,
+    /// The number of records with a `priority` of 6 or 7.
+    high_priorities: u8,
+    /// Whether a record had a digit that is fatal on syslog's scale.
+    pub may_have_fatal: bool,
+}
+
+impl Digits {
+    /// The scale after a further record.
+    fn add(mut self, digit: u8, record: &[u8]) -> LevelScale {
+        if !self.may_have_fatal && members(record).any(|(key, _)| is_syslog_key(key)) {
+            return LevelScale::Syslog;
+        }
+
+        match digit {
+            0 | 1 => self.lowest = self.lowest.saturating_add(1),
+            6 | 7 if written_digit(record) == Some((b"priority", digit)) => {
+                self.high_priorities = self.high_priorities.saturating_add(1);
+            }
+            // Syslog's INFO and DEBUG are its commonest numbers, and are above the top of the upward scales.
+            6 | 7 => return LevelScale::Syslog,
+            _ => {}
+        }
+        self.may_have_fatal |= digit <= 2;
+
+        if self.lowest >= UPWARD_RECORDS {
+            LevelScale::Upwards
+        } else if self.high_priorities >= SYSLOG_PRIORITIES && !self.may_have_fatal {
+            LevelScale::Syslog
+        } else {
+            LevelScale::Open(self)
+        }
+    }
 }
 
 impl Default for LevelScale {
@@ -61,23 +101,19 @@ impl LevelScale {
     /// The scale after a JSON `record` whose level is written as `level_text`.
     #[inline]
     pub fn after(self, level_text: &[u8], record: &[u8]) -> LevelScale {
-        use LevelScale::{Open, Syslog, Unused, Upwards};
-
         let digit = match level_text {
             [digit @ b'0'..=b'7'] => Some(digit - b'0'),
+            // A low digit may have given no level.
+            [] if !self.is_settled() => low_digit(record),
             _ => None,
         };
         match (self, digit) {
-            (Unused { documents }, None) => {
-                Unused { documents: SAMPLED_DOCUMENTS.min(documents.saturating_add(1)) }
+            (LevelScale::Unused { documents }, None) => {
+                LevelScale::Unused { documents: SAMPLED_DOCUMENTS.min(documents.saturating_add(1)) }
             }
-            (Syslog | Upwards, _) | (Open { .. }, None) => self,
-            // Syslog's INFO and DEBUG are its commonest numbers, and are above the top of the upward scales.
-            (_, Some(6 | 7)) => Syslog,
-            (Unused { .. }, Some(_)) if names_syslog(record) => Syslog,
-            (Unused { .. }, Some(digit)) => Open { lowest: u8::from(digit <= 1) },
-            (Open { lowest }, Some(0 | 1)) if lowest >= UPWARD_RECORDS - 1 => Upwards,
-            (Open { lowest }, Some(digit)) => Open { lowest: lowest + u8::from(digit <= 1) },
+            (LevelScale::Unused { .. }, Some(digit)) => Digits::default().add(digit, record),
+            (LevelScale::Open(digits), Some(digit)) => digits.add(digit, record),
+            (LevelScale::Open(_), None) | (LevelScale::Upwards | LevelScale::Syslog, _) => self,
         }
     }
 
@@ -86,14 +122,14 @@ impl LevelScale {
     pub fn is_settled(self) -> bool {
         match self {
             LevelScale::Unused { documents } => documents >= SAMPLED_DOCUMENTS,
-            LevelScale::Open { .. } => false,
+            LevelScale::Open(_) => false,
             LevelScale::Upwards | LevelScale::Syslog => true,
         }
     }
 
     /// Whether the log has digits for levels, but has not shown what they mean.
     pub fn is_guessed(self) -> bool {
-        matches!(self, LevelScale::Open { .. } | LevelScale::Upwards)
+        matches!(self, LevelScale::Open(_) | LevelScale::Upwards)
     }
 
     /// Whether it has seen no record, and need not be saved.
@@ -102,23 +138,39 @@ impl LevelScale {
     }
 }
 
-/// Whether a record, which may be escaped, has a key of syslog, journald or GELF, or syslog's name as a value.
-fn names_syslog(record: &[u8]) -> bool {
-    let mut pieces = record.split(|byte| *byte == b'"').peekable();
-    while let Some(piece) = pieces.next() {
-        if piece.contains(&b' ') {
-            continue;
-        }
+/// The level of a JSON record, if it is 0, 1 or 2 and therefore depends on the earlier records.
+pub fn low_digit(record: &[u8]) -> Option<u8> {
+    written_digit(record).map(|(_, digit)| digit).filter(|digit| *digit <= 2)
+}
 
-        let is_key = pieces.peek().is_some_and(|next| next.trim_ascii_start().starts_with(b":"));
-        let is_known_key = matches!(piece, b"PRIORITY" | b"PRIORITY\\")
-            || contains(piece, "facility")
-            || contains(piece, "short_message");
-        if is_key && is_known_key || contains(piece, "syslog") {
-            return true;
-        }
-    }
-    false
+/// The first key of a level whose value is one digit, and that digit.
+fn written_digit(record: &[u8]) -> Option<(&[u8], u8)> {
+    members(record).find_map(|(key, value)| match value {
+        [digit @ b'0'..=b'9'] if matches!(role(key), Some(KeyRole::Level(_))) => Some((key, digit - b'0')),
+        _ => None,
+    })
+}
+
+/// Whether a record has a key of syslog, journald or GELF, or a name with `syslog` as a value.
+fn names_syslog(record: &[u8]) -> bool {
+    members(record)
+        .any(|(key, value)| is_syslog_key(key) || contains(value, "syslog") && !value.contains(&b' '))
+}
+
+fn is_syslog_key(key: &[u8]) -> bool {
+    key == b"PRIORITY" || ["syslog", "facility", "short_message"].iter().any(|word| contains(key, word))
+}
+
+/// The keys of a JSON record at any depth, each with its text or number. The record may be escaped.
+fn members(record: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
+    let pieces = record.split(|byte| *byte == b'"').map(|piece| piece.strip_suffix(b"\\").unwrap_or(piece));
+    let following = pieces.clone().skip(1).zip(pieces.clone().skip(2).chain([&b""[..]]));
+
+    pieces.zip(following).filter_map(|(key, (between, quoted))| {
+        let bare = between.trim_ascii_start().strip_prefix(b":")?.trim_ascii();
+        let number = bare.split(|byte| b",} ".contains(byte)).next()?;
+        Some((key, if bare.is_empty() { quoted } else { number }))
+    })
 }
 
 fn contains(text: &[u8], word: &str) -> bool {
@@ -130,13 +182,13 @@ mod tests {
     use super::*;
 
     /// The initial of each record's level, or `-`.
-    fn levels(digits: &str, members: &str) -> String {
+    fn levels(key: &str, digits: &str, members: &str) -> String {
         let mut scale = LevelScale::default();
         let mut initials = String::new();
         for digit in digits.bytes() {
-            let record = format!(r#"{{"level":{},{members}}}"#, char::from(digit));
-            let level = scale.level_of((digit - b'0').into(), b"level", record.as_bytes());
-            scale = scale.after(&[digit], record.as_bytes());
+            let record = format!(r#"{{"{key}":{},{members}}}"#, char::from(digit));
+            let level = scale.level_of((digit - b'0').into(), key.as_bytes(), record.as_bytes());
+            scale = scale.after(&[digit][..usize::from(level.is_some())], record.as_bytes());
             initials.push_str(level.map_or("-", |level| &level.as_str()[..1]));
         }
         initials
@@ -155,12 +207,26 @@ mod tests {
             ("2", r#""source":"syslog""#, "F"),
             ("10", r#""msg":"sent to syslog","path":"/facility/7""#, "ID"),
         ] {
-            assert_eq!(levels(digits, members), expected, "{digits} {members}");
+            assert_eq!(levels("level", digits, members), expected, "{digits} {members}");
         }
     }
 
     #[test]
+    fn the_priorities_of_a_queue_are_not_fatal() {
+        let message = r#""msg":"a""#;
+        assert_eq!(levels("priority", "71", message), "D-");
+        assert!(levels("priority", &format!("2{}1", "67".repeat(10)), message).ends_with("D-"));
+        assert!(levels("priority", &format!("4{}1", "67".repeat(10)), message).ends_with("DF"));
+    }
+
+    #[test]
+    fn a_value_that_names_syslog_decides_nothing_for_later_records() {
+        let scale = LevelScale::default().after(b"1", br#"{"level":1,"logger":"syslog-input"}"#);
+        assert_eq!(scale.level_of(1, b"level", br#"{"level":1}"#), Some(Level::Info));
+    }
+
+    #[test]
     fn a_late_six_does_not_make_an_upward_log_fatal() {
-        assert!(levels(&format!("{}61", "01".repeat(10)), r#""msg":"a""#).ends_with("II"));
+        assert!(levels("level", &format!("{}61", "01".repeat(10)), r#""msg":"a""#).ends_with("II"));
     }
 }

@@ -18,6 +18,7 @@ use super::super::Scan;
 use super::continuation::{ContinuationState, RecordClass};
 use super::formats::ParsedLine;
 use super::json::ExtraFields;
+use super::level_scale::LevelScale;
 use super::line_prefix::starts_with_progress;
 use super::line_shape::{is_call_line, is_documented_tool_line, trim_end};
 use super::origin_hash::writer_hash;
@@ -609,10 +610,22 @@ impl<'a> MultilineBatch<'a> {
     #[inline(always)]
     fn note_scale(&mut self, slot: usize, row: &Row, extra: ExtraFields) {
         let scale = self.state.slots[slot].scale;
-        if row.flags.has(RowFlags::JSON) && (extra.level_text.len() == 1 || !scale.is_settled()) {
-            let text = &self.batch.text;
-            self.state.set_scale(slot, scale.after(text.stored(extra.level_text), text.stored(row.raw)));
+        if !row.flags.has(RowFlags::JSON) || extra.level_text.len() != 1 && scale.is_settled() {
+            return;
         }
+
+        let text = &self.batch.text;
+        let next = scale.after(text.stored(extra.level_text), text.stored(row.raw));
+        let has_misread =
+            matches!((scale, next), (LevelScale::Open(digits), LevelScale::Syslog) if digits.may_have_fatal);
+        // A reader reports the records themselves.
+        if has_misread && !self.parse.serves_reader {
+            tracing::warn!(
+                log = %self.batch.partition.name,
+                "levels are on syslog's scale, so earlier records at 0, 1 or 2 were fatal but not read as such; check the log's first records"
+            );
+        }
+        self.state.set_scale(slot, next);
     }
 
     /// Whether a reader must see a record in order to doubt its level: it has none, a digit, or a line behind a CR.

@@ -2,7 +2,7 @@
 //!
 //! * A margin is *safe* if it is longer than any record. A trial of `parse` may show that a shorter one is enough.
 //! * Context and inherited times have no such bound. Unless a trial finds them, the log is read to its start or end.
-//! * A record whose date or call may depend on any earlier line needs all of them.
+//! * A record whose date, level or call may depend on any earlier line needs all of them.
 //! * The log's first lines are always needed, because they decide its layout.
 
 use std::ops::Range;
@@ -166,8 +166,8 @@ impl<'a> Margins<'a> {
             let has_trail = excerpt.place.end == self.log.end
                 || excerpt.place.end >= hit.end && self.has_trail(&excerpt, &touched);
             if has_lead && has_trail {
-                let needs_past =
-                    self.has_relative_dates(&excerpt.outline) || self.has_dependent_call(&excerpt, &touched);
+                let needs_past = self.has_relative_dates(&excerpt.outline)
+                    || self.has_dependent_record(&excerpt, &touched);
                 return Some(if needs_past { 0..excerpt.place.end } else { excerpt.place });
             }
         }
@@ -250,8 +250,8 @@ impl<'a> Margins<'a> {
             || outline.has_partial_times && (need.has_period() || need.dependence > Dependence::Text)
     }
 
-    /// Whether the read needs exact calls, and a record with the word may be about one.
-    fn has_dependent_call(&self, excerpt: &Excerpt, touched: &[usize]) -> bool {
+    /// Whether the read needs exact calls and levels, and those of a record with the word may stem from earlier lines.
+    fn has_dependent_record(&self, excerpt: &Excerpt, touched: &[usize]) -> bool {
         let limit = self.planner.limit;
         let records = &excerpt.outline.records;
         let is_dependent = |&at: &usize| {
@@ -268,7 +268,8 @@ impl<'a> Margins<'a> {
             let parts = self.planner.format.framing.line_parts();
             !record.is_exported
                 && limit.search().is_none_or(|words| words.may_match(text, parts))
-                && limit.parser.call_search().is_none_or(|calls| calls.may_match(text, parts))
+                && (record.needs_scale
+                    || limit.parser.call_search().is_none_or(|calls| calls.may_match(text, parts)))
         };
         limit.need.dependence > Dependence::Text && touched.iter().any(is_dependent)
     }
