@@ -3,6 +3,7 @@
 
 mod doubt;
 mod error_mark;
+mod level_evidence;
 mod tally;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -70,6 +70,25 @@ fn a_pipeline_forwards_syslogs_errors_through_any_route_and_after_a_restart() {
 }
 
 #[test]
+fn a_pipeline_says_that_it_has_misread_the_records_before_the_scale() {
+    let dir = test_dir();
+    write_file(dir.path(), "shop.log", log_of(&[2, 6, 1]));
+    let done = forward(dir.path(), &json!([{ "parse": "auto" }, { "filter": "level >= ERROR" }]));
+    assert_eq!(done.assert_stderr_contains("earlier records at 0, 1 or 2").messages(), ["database 2"]);
+}
+
+#[test]
+fn a_search_for_a_word_keeps_the_scale_of_the_text_that_it_skips() {
+    let filler = format!("2026-03-10 03:00:00 INFO {}\n", "x".repeat(1000)).repeat(1500);
+    let dir = test_dir();
+    let path =
+        write_file(dir.path(), "shop.log", [filler.clone(), log_of(&[6]), filler, log_of(&[1])].concat());
+
+    let query = "where message contains 'database' and level >= ERROR | stats count()";
+    assert_eq!(mcpp(["query", query, &path, "--format=json"]).output().json_document()["count"], 1);
+}
+
+#[test]
 fn a_log_that_counts_upwards_has_no_errors() {
     let dir = test_dir();
     write_file(dir.path(), "shop.log", log_of(&[[0, 1].repeat(25), vec![6, 0, 1]].concat()));
@@ -87,6 +106,10 @@ fn a_guess_is_said_and_fails_a_check_only_if_it_may_hide_an_error() {
         (log_of(&[6, 1]), false, 4),
         (log_of(&[1, 6]), true, 1),
         (log_of(&[2, 6]), false, 1),
+        (log_of(&[0, 1, 2]), true, 0),
+        // Upwards the 4 is an error, and downwards the 1.
+        (log_of(&[1, 4]), true, 1),
+        (log_of(&[vec![1; 30], vec![6, 0]].concat()), true, 1),
     ] {
         let dir = test_dir();
         let path = write_file(dir.path(), "shop.log", &log);

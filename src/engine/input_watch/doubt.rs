@@ -5,6 +5,7 @@ use crate::event::{Batch, Cell, Field, Level, NO_TIME, RecordField, RowFlags, Va
 use crate::stages::extract::duration::unit_of_key;
 use crate::stages::fields::key_aliases::{KeyRole, role};
 use crate::stages::parse::formats::own_level;
+use crate::stages::parse::low_digit;
 use crate::wording::count;
 
 /// A reason to distrust what a record seems to say.
@@ -34,8 +35,8 @@ pub(super) enum Suspicion {
     Always,
     /// If its log has a level in most records, which `parse` does not find.
     IfLevelsAreUnread,
-    /// If its log turns out to be on syslog's scale.
-    IfSyslog,
+    /// Unless its log is clean on a scale that counts upwards.
+    UnlessUpwards,
 }
 
 impl Doubt {
@@ -85,13 +86,16 @@ impl Doubt {
             Place::Elsewhere => None,
         };
         match self {
+            Doubt::UnusableLevel if low_digit(batch.text.stored(batch.rows[at].raw)).is_some() => {
+                Some(Suspicion::UnlessUpwards)
+            }
             Doubt::UnusableLevel
                 if stated_values(batch, at, is_level).any(|value| may_mean_error(batch, value)) =>
             {
                 Some(Suspicion::Always)
             }
             Doubt::UnmarkedError | Doubt::EnvelopedError | Doubt::UnusableLevel => of_text(),
-            Doubt::AmbiguousScale => Some(Suspicion::IfSyslog),
+            Doubt::AmbiguousScale => Some(Suspicion::UnlessUpwards),
             Doubt::GuessedScale => None,
             Doubt::Unsplit | Doubt::UnusableTime | Doubt::UnusableDuration | Doubt::OddDuration => {
                 Some(Suspicion::Always)
@@ -188,7 +192,7 @@ impl Doubt {
 }
 
 /// A level that is written as one digit.
-fn level_digit(batch: &Batch, at: usize) -> Option<u8> {
+pub(super) fn level_digit(batch: &Batch, at: usize) -> Option<u8> {
     match batch.assigned_value(at, Field::LEVEL_TEXT) {
         Value::Text([digit @ b'0'..=b'9']) | Value::Escaped([digit @ b'0'..=b'9']) => Some(digit - b'0'),
         _ => None,

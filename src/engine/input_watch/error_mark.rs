@@ -35,8 +35,21 @@ static DISGUISE: LazyLock<Regex> =
 static ASSIGNMENT: LazyLock<Regex> =
     LazyLock::new(|| compile(r#"(?<name>[^\s"'{(\[,]+)(?:(?<pair>=) ?["']?|["'] ?: ?["']?| ?: ?["'])$"#));
 
-static MESSAGE_PAIR: LazyLock<Regex> = LazyLock::new(|| compile(r"\b(?i:msg|message)="));
-static MESSAGE_MEMBER: LazyLock<Regex> = LazyLock::new(|| compile(r#"\b(?i:msg|message)["']? ?:"#));
+/// A key and the sign after it: `msg=` or `"msg":`.
+static KEY: LazyLock<Regex> = LazyLock::new(|| compile(r#"(?<name>[\w@]+)(?:(?<pair>=)|["']? ?:)"#));
+
+/// A name whose value may be a level's: `level`, `--log-level`, `minLevel`, `LOGLEVEL` or `Status`, but not `lowlevel`.
+static VALUE_NAME: LazyLock<Regex> = LazyLock::new(|| {
+    compile(r"(?i:(?:^|[_-]|log)(?:level|severity|lvl|status)s?)$|[a-z](?:Level|Severity|Status)s?$")
+});
+
+/// The start of a further field in a row of `Name: value`.
+static NEXT_FIELD: LazyLock<Regex> = LazyLock::new(|| compile(r"^ ?[|,;] ?[A-Z][\w ]*: "));
+
+static TIME: LazyLock<Regex> = LazyLock::new(|| compile(r"[0-9]:[0-9]{2}|[0-9]{10}"));
+
+/// The words with which a banner describes its own logging.
+static LOGGING: LazyLock<Regex> = LazyLock::new(|| compile(r"\b(?i:logs?|logging|logger|verbosity)\b"));
 
 fn compile(pattern: &str) -> Regex {
     Regex::new(&format!("(?-u){pattern}")).expect("the pattern is valid")
@@ -123,7 +136,8 @@ impl<'a> Word<'a> {
     fn is_whole(&self) -> bool {
         let joins = |sign: &u8| sign.is_ascii_alphanumeric() || b"_-".contains(sign);
         let is_key = self.after.starts_with(b"=") || self.after.starts_with(b"\":");
-        let is_in_path = self.before.ends_with(b"/");
+        let token = self.before.rsplit(u8::is_ascii_whitespace).next().unwrap_or_default();
+        let is_in_path = token.ends_with(b"/") && token.iter().filter(|sign| **sign == b'/').count() > 1;
         !is_key
             && !is_in_path
             && !self.before.last().is_some_and(joins)
@@ -136,18 +150,15 @@ impl<'a> Word<'a> {
 
     /// Judges `name=word`.
     fn place_in_pair(&self, name: &[u8]) -> Place {
+        let has_message =
+            [self.line_before(), self.line_after()].iter().any(|text| has_message_key(text, Notation::Pairs));
+        if is_level_key(name) && has_message {
+            return Place::Level;
+        }
+
         // The names of variables are in capitals, and those of options and parameters follow a sign.
         let is_field = name.first().is_some_and(u8::is_ascii_lowercase) && !name.contains(&b'?');
-        let has_message =
-            MESSAGE_PAIR.is_match(self.line_before()) || MESSAGE_PAIR.is_match(self.line_after());
-
-        if !is_field {
-            Place::Elsewhere
-        } else if is_level_key(name) && has_message {
-            Place::Level
-        } else {
-            Place::Possible
-        }
+        if is_field { Place::Possible } else { Place::Elsewhere }
     }
 
     /// Judges `"name": "word"`.
@@ -155,11 +166,11 @@ impl<'a> Word<'a> {
         let earlier = self.before.rsplit(|sign| *sign == b'{').next().unwrap_or_default();
         let later = self.after.split(|sign| *sign == b'}').next().unwrap_or_default();
         let is_cut = later.len() == self.after.len() && later.len() < REACH;
-        let has_message = MESSAGE_MEMBER.is_match(earlier) || MESSAGE_MEMBER.is_match(later);
+        let has_message = [earlier, later].iter().any(|text| has_message_key(text, Notation::Members));
 
         if is_level_key(name) && (has_message || is_cut) {
             Place::Level
-        } else if self.is_in_capitals() || is_about_levels(name) {
+        } else if self.is_in_capitals() || mentions_level(name) {
             Place::Possible
         } else {
             Place::Elsewhere
@@ -168,24 +179,36 @@ impl<'a> Word<'a> {
 
     /// Judges a word that has no key.
     fn place_in_line(&self) -> Place {
-        let before = self.line_before();
-        let after = self.line_after();
-        let previous = words(before).next_back().unwrap_or_default();
-        let next = words(after).next().unwrap_or_default();
-
-        let is_named = previous.starts_with(b"--") || is_about_levels(previous);
-        let is_listed = Level::parse(previous).is_some() && self.is_cell()
-            || Level::parse(next).is_some() && !after.trim_ascii_start().starts_with(next);
-        let is_counted = next == b"0" && after.starts_with(b":");
-        let is_set_off = self.is_in_capitals() || self.is_cell();
-        if is_named || is_listed || is_counted || !is_set_off || !self.has_message() {
+        if !self.is_in_capitals() && !self.is_cell() || self.is_value() {
             return Place::Elsewhere;
         }
 
-        let is_in_array =
-            before.iter().rfind(|sign| b"[]".contains(sign)) == Some(&b'[') && is_quoted(before);
-        let is_in_sentence = ends_in_prose(before) && !after.starts_with(b":");
-        if is_in_array || is_in_sentence { Place::Possible } else { Place::Level }
+        let before = self.line_before();
+        let has_time = TIME.is_match(before);
+        if !self.precedes_text() {
+            return self.place_at_end(has_time);
+        }
+
+        let introduces_text = self.after.starts_with(b":");
+        let describes_logging = !has_time && LOGGING.is_match(before);
+        if !introduces_text && (ends_in_prose(before) || describes_logging || self.is_listed()) {
+            Place::Possible
+        } else {
+            Place::Level
+        }
+    }
+
+    /// Judges a line's last word. Few layouts have the level there, so it needs a record's time or a cell of its own.
+    fn place_at_end(&self, has_time: bool) -> Place {
+        if self.is_listed() {
+            Place::Elsewhere
+        } else if has_time && self.is_cell() {
+            Place::Level
+        } else if has_time || self.is_cell() {
+            Place::Possible
+        } else {
+            Place::Elsewhere
+        }
     }
 
     fn place_of_crash(&self) -> Place {
@@ -198,16 +221,43 @@ impl<'a> Word<'a> {
         }
     }
 
-    /// Whether a message follows it, or it ends a row that has a time and a message.
-    fn has_message(&self) -> bool {
+    /// Whether it is the value of an option, a setting or a field, as in `--on ERROR` and `log level ERROR`, or counts zero.
+    fn is_value(&self) -> bool {
+        let name = words(self.line_before()).next_back().unwrap_or_default();
+        let is_zero = self.after.starts_with(b":") && words(self.after).next() == Some(b"0");
+        let is_field = self.before.ends_with(b": ") && NEXT_FIELD.is_match(self.after);
+        is_zero || is_field || name.starts_with(b"--") || VALUE_NAME.is_match(name)
+    }
+
+    /// Whether it is an item of an array of strings, or its neighbour in a list is another level in the same case.
+    fn is_listed(&self) -> bool {
+        let before = self.line_before();
+        let is_in_array =
+            is_quoted(before) && before.iter().rfind(|sign| b"[]".contains(sign)) == Some(&b'[');
+
+        let is_level = |item: &[u8]| {
+            let word = item.trim_ascii().split(|sign| b"[]().".contains(sign)).find(|word| !word.is_empty());
+            word.is_some_and(|word| {
+                Level::parse(word).is_some()
+                    && word.iter().all(u8::is_ascii_uppercase) == self.is_in_capitals()
+            })
+        };
+        let is_separator = |sign: &u8| b",|/".contains(sign);
+        let previous = before.trim_ascii_end().split_last().filter(|(sign, _)| is_separator(sign));
+        let next = self.line_after().trim_ascii_start().split_first().filter(|(sign, _)| is_separator(sign));
+
+        is_in_array
+            || previous.and_then(|(_, earlier)| words(earlier).next_back()).is_some_and(is_level)
+            || next.and_then(|(_, later)| later.split(is_separator).next()).is_some_and(is_level)
+    }
+
+    /// Whether its line, or its string, has more words than a remark in parentheses.
+    fn precedes_text(&self) -> bool {
         let after = self.line_after();
         let ends_string = after.starts_with(b"\"") && !is_quoted(self.before);
         let is_remark =
             after.starts_with(b" (") && after.iter().position(|sign| *sign == b')') == Some(after.len() - 1);
-        let has_words = words(after).next().is_some() && !ends_string && !is_remark;
-
-        let earlier_cells = self.line_before().iter().filter(|sign| SEPARATORS.contains(sign)).count();
-        has_words || self.is_cell() && earlier_cells >= 2 && self.line_before().iter().any(u8::is_ascii_digit)
+        words(after).next().is_some() && !ends_string && !is_remark
     }
 
     fn is_in_capitals(&self) -> bool {
@@ -249,12 +299,27 @@ fn is_quoted(before: &[u8]) -> bool {
     before.ends_with(b"\"") || before.ends_with(b"'")
 }
 
+/// How a text writes its fields.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Notation {
+    Pairs,
+    Members,
+}
+
+/// Whether a text has a key under which `parse` reads a message. One of another notation belongs to an enclosing record.
+fn has_message_key(text: &[u8], notation: Notation) -> bool {
+    KEY.captures_iter(text).any(|key| {
+        let own = if key.name("pair").is_some() { Notation::Pairs } else { Notation::Members };
+        own == notation && matches!(role(&key["name"].to_ascii_lowercase()), Some(KeyRole::Message(_)))
+    })
+}
+
 /// Whether `parse` reads a record's level under this key.
 fn is_level_key(name: &[u8]) -> bool {
     matches!(role(name), Some(KeyRole::Level(0..3)))
 }
 
-fn is_about_levels(name: &[u8]) -> bool {
+fn mentions_level(name: &[u8]) -> bool {
     let name = name.to_ascii_lowercase();
     ["level", "severity", "lvl"].iter().any(|word| memchr::memmem::find(&name, word.as_bytes()).is_some())
 }
@@ -268,6 +333,14 @@ mod tests {
     const LEVELS: &[&str] = &[
         "~ shop ~ 7 ~ ERROR ~ a",
         "ERROR down",
+        "worker 3 | ERROR | Error connecting to db",
+        "7,shop,error,error connecting",
+        "7 | INFO | ERROR: config file missing",
+        "worker 3 | mcp.server.lowlevel | ERROR | db down",
+        "[7] [main/ERROR]: db down",
+        "03:05:00 no connection [ERROR]",
+        r#"shop ~ LEVEL=ERROR MSG="db down""#,
+        r#"{"data":{"level":"error","text":"db down"}}"#,
         "node-7 shop: #033[31mERROR#033[0m stored",
         "node-7 shop: \x1b[1;31mFATAL\x1b[0m stored",
         "#7 shop ERROR code=5",
@@ -291,6 +364,10 @@ mod tests {
     const POSSIBLE: &[&str] = &[
         "the till says ERROR 7",
         "Retry on ERROR responses",
+        "Logging: ERROR and above to stderr",
+        "choose [DEBUG|INFO|ERROR] or ERROR, WARN",
+        "03:05:00 no connection ERROR",
+        "usage: shop [--log-level {DEBUG,INFO,ERROR}] [--port PORT]",
         "Setting level to ERROR for httpx",
         "starting with level=error port=80",
         "action on panic: abort",
@@ -309,12 +386,14 @@ mod tests {
         "| LOG_LEVEL | ERROR | default |",
         "Using log level ERROR for httpx",
         "Log level set to ERROR",
-        "Status: ERROR (retrying)",
+        "Status: ERROR after 3 tries",
+        "upstream: ERROR (retrying)",
+        "19:46:31 [RESPONSE] Method: a | Result: ERROR | Duration: 1ms",
         "done: WARN=0 ERROR=0, GET /a/ERROR/b, npm ci --loglevel=error",
         "PASS: 9 ERROR: 0 SKIP: 1",
         "GET /logs?level=error 200",
         "run --on-failure ERROR --port 80",
-        "choose [DEBUG|INFO|ERROR] or ERROR, WARN",
+        "choose [DEBUG|INFO|ERROR]",
         "ERROR_REPORTING is on, no error so far",
         r#"{"msg":"logging enabled","levels":["info","error"]}"#,
         r#"{"msg":"state: ERROR","status":"error","error":null}"#,

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::doubt::{Doubt, Suspicion};
-use super::error_mark::{Place, place_of_error, place_of_harmless_level};
+use super::level_evidence::LevelEvidence;
 use super::quote;
 use crate::event::field::is_about_calls;
 use crate::event::level::LevelScales;
@@ -52,50 +52,18 @@ struct DoubtsByLog {
     found: BTreeMap<(String, Doubt), (u64, String)>,
     /// These logs have shown a duration, so one that a record merely repeats is no doubt.
     timed: BTreeSet<String>,
-    /// These logs have shown syslog's scale.
-    on_syslog_scale: BTreeSet<String>,
     /// The logs with a record that meets the check if it was misread.
     suspects: BTreeSet<(String, Suspicion)>,
     /// Kept only for a check.
-    level_words: BTreeMap<String, LevelWords>,
+    evidence: BTreeMap<String, LevelEvidence>,
     /// For each log in envelopes, the lines with a level of their own, less the others.
     own_levels: BTreeMap<String, i64>,
 }
 
-/// The names of levels in a log's records without a level.
-#[derive(Debug, Default)]
-struct LevelWords {
-    /// The number of those records.
-    records: u64,
-    /// Those with the name of an error where a level may stand.
-    errors: u64,
-    /// The others with the name of a lower level in such a place.
-    harmless: u64,
-    /// Whether `parse` has found a level in any other record.
-    has_read_levels: bool,
-}
-
-impl LevelWords {
-    /// Whether the names are the records' levels. In a log that is understood otherwise, a banner may have a few.
-    fn are_levels(&self) -> bool {
-        let is_usual = 4 * (self.errors + self.harmless) >= 3 * self.records;
-        is_usual && (self.harmless >= 3 || !self.has_read_levels)
-    }
-}
-
 impl DoubtsByLog {
-    /// Whether a suspicion holds for a log, as far as that has been read.
-    fn confirms(&self, log: &str, suspicion: Suspicion) -> bool {
-        match suspicion {
-            Suspicion::Always => true,
-            Suspicion::IfLevelsAreUnread => self.level_words.get(log).is_some_and(LevelWords::are_levels),
-            Suspicion::IfSyslog => self.on_syslog_scale.contains(log),
-        }
-    }
-
     /// Bounds the memory of a read whose logs come and go. A doubt may then be logged again.
     fn forget_if_full(&mut self) {
-        let of_levels = self.on_syslog_scale.len() + self.own_levels.len() + self.level_words.len();
+        let of_levels = self.own_levels.len() + self.evidence.len();
         if self.found.len() + self.timed.len() + of_levels > MAX_LIVE_ENTRIES {
             *self = DoubtsByLog::default();
         }
@@ -125,9 +93,9 @@ impl Tally {
             self.lock().forget_if_full();
         }
 
-        self.note_scale(batch);
+        self.withdraw_guesses(batch);
         if self.question.check.is_some() && self.watched.contains(&Doubt::UnmarkedError) {
-            self.count_level_words(batch);
+            self.lock().evidence.entry(batch.partition.name.clone()).or_default().add(batch);
         }
 
         for &doubt in &self.watched {
@@ -216,37 +184,9 @@ impl Tally {
     }
 
     /// Withdraws the guesses that a log has since confirmed.
-    fn note_scale(&self, batch: &Batch) {
-        let LevelScales { has_syslog, has_guessed } = batch.level_scales;
-        if !has_syslog {
-            return;
-        }
-
-        let name = &batch.partition.name;
-        let mut logs = self.lock();
-        logs.on_syslog_scale.insert(name.clone());
-        if !has_guessed {
-            logs.found.remove(&(name.clone(), Doubt::GuessedScale));
-        }
-    }
-
-    fn count_level_words(&self, batch: &Batch) {
-        let mut logs = self.lock();
-        let words = logs.level_words.entry(batch.partition.name.clone()).or_default();
-        words.has_read_levels |= batch.counts.with_level > 0;
-
-        for row in batch.rows.iter().filter(|row| row.level.is_none() && !row.flags.has(RowFlags::EMITTED)) {
-            let text = batch.text.stored(row.raw);
-            if text.trim_ascii().is_empty() {
-                continue;
-            }
-
-            words.records += 1;
-            if place_of_error(text) > Place::Elsewhere {
-                words.errors += 1;
-            } else if place_of_harmless_level(text) > Place::Elsewhere {
-                words.harmless += 1;
-            }
+    fn withdraw_guesses(&self, batch: &Batch) {
+        if batch.level_scales.has_syslog && !batch.level_scales.has_guessed {
+            self.lock().found.remove(&(batch.partition.name.clone(), Doubt::GuessedScale));
         }
     }
 
@@ -287,7 +227,9 @@ impl Tally {
     pub(super) fn affects_check(&self) -> bool {
         let logs = self.lock();
         self.affects_check.load(Ordering::Relaxed)
-            || logs.suspects.iter().any(|(log, suspicion)| logs.confirms(log, *suspicion))
+            || logs.suspects.iter().any(|(log, suspicion)| {
+                logs.evidence.get(log).is_some_and(|shown| shown.confirms(*suspicion))
+            })
     }
 
     pub(super) fn field_matches(&self) -> u64 {
