@@ -457,8 +457,7 @@ fn a_check_fails_only_for_text_that_could_be_an_error() {
     check(clean.join("\n") + "\n" + READY).assert_code(0);
 
     // Only the other records show that these have their levels there.
-    for layout in ["the alpha shop LEVEL stored {N}", r#"{"time":17731116{N},"kind":"LEVEL","msg":"stored"}"#]
-    {
+    for layout in ["03:00:{N} stored it LEVEL", r#"{"time":17731116{N},"kind":"LEVEL","msg":"stored"}"#] {
         check(log_of(layout) + READY).assert_code(1);
         check(log_of(layout).replace("ERROR", "INFO") + READY).assert_code(0);
     }
