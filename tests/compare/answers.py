@@ -162,8 +162,6 @@ def parse_output(text: str, output: Output) -> Record:
         case Output.PROMETHEUS:
             series = [parse_series(line) for line in text.splitlines() if line and not line.startswith("#")]
             return {"metrics": by_metric(series)} if series else {}
-        case Output.RECORDS_BY_LOG:
-            return {"records": sorted(parse_lines(text), key=log_of)}
         case _:
             return {"records": parse_lines(text)}
 

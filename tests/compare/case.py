@@ -11,8 +11,6 @@ class Output(Enum):
     """The form of a command's standard output."""
 
     RECORDS = auto()
-    # Records whose order is defined only within each log.
-    RECORDS_BY_LOG = auto()
     DOCUMENT = auto()
     # The document of `doctor`, of whose prose only the presence counts.
     DIAGNOSIS = auto()

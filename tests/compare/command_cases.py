@@ -201,5 +201,6 @@ def members(paths: list[str]) -> Iterator[Case]:
     yield from reports("members", paths)
     yield logs("members/logs-where", paths, "--where", 'tenant == "acme" or context.user.id == 7 or record.id == "r-1"')
     yield query("members/query-members", paths, "stats count(), sum(retries), max(ratio) by deployment, status")
-    yield replace(query("members/query-records", paths, "where level >= WARN"), output=Output.RECORDS_BY_LOG)
+    # Without `sort`, the order of several files' records is undefined.
+    yield query("members/query-records", ["members/members-json.log"], "where level >= WARN")
     yield from gates("members", paths)
