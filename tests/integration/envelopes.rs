@@ -436,11 +436,13 @@ fn a_check_fails_only_for_text_that_could_be_an_error() {
         r#"{"time":1773111600,"msg":"logging enabled","levels":["info","error"]}"#,
         r#"{"time":1773111600,"msg":"settings","logging":{"level":"error"}}"#,
         r#"{"time":1773111600,"level":"audit","msg":"signed in"}"#,
+        r#"{"time":1773111600,"level":"override","msg":"signed in"}"#,
         r#"{"time":1773111600,"level":200,"msg":"signed in"}"#,
         "2026-03-10 09:00:00,000 INFO 10 %\r2026-03-10 09:00:00,500 INFO 90 %",
     ];
     let unread = [
         "~ shop ~ 7 ~ ERROR ~ down",
+        r#"~ shop ~ 7 ~ ERROR ~ bad request {"jsonrpc":"2.0"}"#,
         r#"{"time":1773111600,"level":"ERROR_DB","msg":"down"}"#,
         r#"{"time":1773111600,"level":400,"msg":"down"}"#,
         "2026-03-10 09:00:00,000 INFO up\r2026-03-10 09:00:00,500 ERROR down",

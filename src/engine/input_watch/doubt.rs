@@ -110,11 +110,8 @@ impl Doubt {
         let has = |field| batch.assigned_value(at, field) != Value::Missing;
         // A call's result is read from its message, whatever words that has.
         let seems_error = || {
-            let text = batch.text.stored(row.raw);
-            place_of_error(text) > Place::Elsewhere
-                && !has(Field::TOOL_NAME)
-                && !has(Field::TOOL_ERROR)
-                && !is_protocol_message(text)
+            let text = before_protocol_message(batch.text.stored(row.raw));
+            place_of_error(text) > Place::Elsewhere && !has(Field::TOOL_NAME) && !has(Field::TOOL_ERROR)
         };
         match self {
             Doubt::UnmarkedError => row.level.is_none() && seems_error() && !has_stated(batch, at, is_level),
@@ -236,10 +233,14 @@ fn may_mean_error(batch: &Batch, value: Cell) -> bool {
             matches!(number as i64, 2..=4 | 8 | 17..=24 | 50..=60 | 400..=600 | 1000 | 40_000 | 50_000)
         }
         Err(_) => {
+            let starts = ["err", "fatal", "crit", "severe", "panic", "emerg", "fail"];
+            let is_error = |word: &str| {
+                starts.iter().any(|start| word.starts_with(start))
+                    || word.ends_with("error")
+                    || word.ends_with("exception")
+            };
             matches!(text.trim(), "e" | "f" | "c")
-                || ["err", "fatal", "crit", "severe", "panic", "emerg", "fail", "exception"]
-                    .iter()
-                    .any(|name| text.contains(name))
+                || text.split(|sign: char| !sign.is_alphabetic()).any(is_error)
         }
     }
 }
@@ -252,8 +253,13 @@ fn is_level(key: &[u8]) -> bool {
         || ["severityLevel", "severity_level", "severityNumber", "loglevel"].iter().any(is_named)
 }
 
-fn is_protocol_message(text: &[u8]) -> bool {
-    [&b"\"jsonrpc\""[..], b"\"jsonrpc\\\""].iter().any(|key| memchr::memmem::find(text, key).is_some())
+/// A record's text without the JSON-RPC message that it prints, whose words are a client's or a tool's.
+fn before_protocol_message(text: &[u8]) -> &[u8] {
+    let keys = [&b"\"jsonrpc\""[..], b"\"jsonrpc\\\""];
+    if keys.iter().all(|key| memchr::memmem::find(text, key).is_none()) {
+        return text;
+    }
+    &text[..memchr::memchr(b'{', text).unwrap_or(0)]
 }
 
 fn has_stated(batch: &Batch, at: usize, is_wanted: impl Fn(&[u8]) -> bool) -> bool {

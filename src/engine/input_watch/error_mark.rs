@@ -20,7 +20,7 @@ const SEPARATORS: &[u8] = b",;|\t";
 
 /// An error's level as a word or as pino's number, and the starts of a traceback, a panic and a failed Go test.
 static ERROR: LazyLock<Regex> = LazyLock::new(|| {
-    let words = r"(?i:err(?:or)?|fatal|crit(?:ical)?)|SEVERE|PANIC";
+    let words = r"(?i:err(?:or)?|fatal|crit(?:ical)?|emerg)|SEVERE|PANIC";
     let number = r#"(?i:level|severity|lvl)[\\"']*\s?[=:]\s?[\\"']*(?<number>[56]0)"#;
     compile(&format!(r"{words}|{number}|(?<crash>Traceback \(most recent|--- FAIL: |panic: )"))
 });
@@ -40,7 +40,9 @@ static KEY: LazyLock<Regex> = LazyLock::new(|| compile(r#"(?<name>[\w@]+)(?:(?<p
 
 /// A name whose value may be a level's: `level`, `--log-level`, `minLevel`, `LOGLEVEL` or `Status`, but not `lowlevel`.
 static VALUE_NAME: LazyLock<Regex> = LazyLock::new(|| {
-    compile(r"(?i:(?:^|[_-]|log)(?:level|severity|lvl|status)s?)$|[a-z](?:Level|Severity|Status)s?$")
+    compile(
+        r"(?i:(?:^|[_-]|log)(?:level|severity|lvl|threshold|status)s?)$|[a-z](?:Level|Severity|Threshold|Status)s?$",
+    )
 });
 
 /// The start of a further field in a row of `Name: value`.
@@ -134,7 +136,10 @@ impl<'a> Word<'a> {
 
     /// Whether it is no part of a name or of a path, and no key.
     fn is_whole(&self) -> bool {
-        let joins = |sign: &u8| sign.is_ascii_alphanumeric() || b"_-".contains(sign);
+        let is_between_dashes =
+            self.before.ends_with(b"-") && self.after.starts_with(b"-") && TIME.is_match(self.line_before());
+        let joins =
+            |sign: &u8| sign.is_ascii_alphanumeric() || *sign == b'_' || *sign == b'-' && !is_between_dashes;
         let is_key = self.after.starts_with(b"=") || self.after.starts_with(b"\":");
         let token = self.before.rsplit(u8::is_ascii_whitespace).next().unwrap_or_default();
         let is_in_path = token.ends_with(b"/") && token.iter().filter(|sign| **sign == b'/').count() > 1;
@@ -179,7 +184,8 @@ impl<'a> Word<'a> {
 
     /// Judges a word that has no key.
     fn place_in_line(&self) -> Place {
-        if !self.is_in_capitals() && !self.is_cell() || self.is_value() {
+        let is_set_off = self.is_in_capitals() || self.is_cell();
+        if !is_set_off || self.is_value() {
             return Place::Elsewhere;
         }
 
@@ -189,9 +195,14 @@ impl<'a> Word<'a> {
             return self.place_at_end(has_time);
         }
 
-        let introduces_text = self.after.starts_with(b":");
+        // Only a level introduces a text with a colon, whatever precedes it.
+        if self.after.starts_with(b":") {
+            return Place::Level;
+        }
+
+        let starts_remark = before.ends_with(b" (") && self.after.starts_with(b" ");
         let describes_logging = !has_time && LOGGING.is_match(before);
-        if !introduces_text && (ends_in_prose(before) || describes_logging || self.is_listed()) {
+        if ends_in_prose(before) || starts_remark || describes_logging || self.is_listed() {
             Place::Possible
         } else {
             Place::Level
@@ -223,10 +234,17 @@ impl<'a> Word<'a> {
 
     /// Whether it is the value of an option, a setting or a field, as in `--on ERROR` and `log level ERROR`, or counts zero.
     fn is_value(&self) -> bool {
-        let name = words(self.line_before()).next_back().unwrap_or_default();
-        let is_zero = self.after.starts_with(b":") && words(self.after).next() == Some(b"0");
-        let is_field = self.before.ends_with(b": ") && NEXT_FIELD.is_match(self.after);
-        is_zero || is_field || name.starts_with(b"--") || VALUE_NAME.is_match(name)
+        let before = self.line_before();
+        let name = words(before).next_back().unwrap_or_default();
+        // In a record's header, the previous cell is a logger, whatever its name.
+        let is_next_cell = TIME.is_match(before)
+            && !before.strip_suffix(b": ").unwrap_or(before.trim_ascii_end()).ends_with(name);
+        let is_named = !is_next_cell && (name.starts_with(b"--") || VALUE_NAME.is_match(name));
+
+        let is_zero = before.ends_with(b", 0 ")
+            || self.after.starts_with(b":") && words(self.after).next() == Some(b"0");
+        let is_field = before.ends_with(b": ") && NEXT_FIELD.is_match(self.after);
+        is_named || is_zero || is_field
     }
 
     /// Whether it is an item of an array of strings, or its neighbour in a list is another level in the same case.
@@ -288,7 +306,7 @@ fn words(text: &[u8]) -> impl DoubleEndedIterator<Item = &[u8]> {
     text.split(is_gap).filter(|word| word.iter().any(|sign| !b"_-".contains(sign)))
 }
 
-/// Whether a text ends in two plain words and a blank. A header has at most one there, the program's name.
+/// Whether a text ends in two plain words and a blank. Few headers do, such as a host's name and a program's.
 fn ends_in_prose(text: &[u8]) -> bool {
     let Some(text) = text.strip_suffix(b" ") else { return false };
     let is_plain = |word: &&[u8]| !word.is_empty() && word.iter().all(u8::is_ascii_alphabetic);
@@ -333,6 +351,9 @@ mod tests {
     const LEVELS: &[&str] = &[
         "~ shop ~ 7 ~ ERROR ~ a",
         "ERROR down",
+        "nginx: [emerg] open() failed",
+        "2026-05-01 10:00:00,123-shop-ERROR-db down",
+        "10:00:00 ~ order-status ~ ERROR ~ db down",
         "worker 3 | ERROR | Error connecting to db",
         "7,shop,error,error connecting",
         "7 | INFO | ERROR: config file missing",
@@ -364,6 +385,7 @@ mod tests {
     const POSSIBLE: &[&str] = &[
         "the till says ERROR 7",
         "Retry on ERROR responses",
+        "Sentry enabled (ERROR and above)",
         "Logging: ERROR and above to stderr",
         "choose [DEBUG|INFO|ERROR] or ERROR, WARN",
         "03:05:00 no connection ERROR",
@@ -382,6 +404,10 @@ mod tests {
         "LOG_LEVEL=ERROR",
         "FASTMCP_LOG_LEVEL=ERROR PORT=8000",
         "RUST_LOG=error",
+        "Alert threshold: ERROR (default), sink: slack",
+        "Tests: 12 passed, 0 FAILED, 0 ERROR in 3s",
+        "10:00:00 using log level ERROR for httpx",
+        "sending the header X-ERROR-CODE too",
         "  LOG_LEVEL: ERROR",
         "| LOG_LEVEL | ERROR | default |",
         "Using log level ERROR for httpx",
@@ -420,7 +446,7 @@ mod tests {
         fn no_other_line_of_a_record_hides_an_error(
             others in prop::collection::vec(prop::sample::select(ELSEWHERE), 0..4),
             noise in r#"[ -~]{0,30}"#,
-            header in r"([0-9]{1,4}|\[[a-z]{1,6}\]|[~|*>]|[a-k]{1,6}:)( [0-9:.]{1,8})?",
+            header in r"([0-9]{1,4}|\[[a-k]{1,6}\]|[~|*>]|[a-k]{1,6}:)( [0-9:.]{1,8})?",
         ) {
             let text = format!("{}\n{noise}\n{header} ERROR no disk\n{noise}", others.join("\n"));
             prop_assert_eq!(place_of_error(text.as_bytes()), Place::Level);

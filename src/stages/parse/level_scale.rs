@@ -52,7 +52,8 @@ pub struct Digits {
 impl Digits {
     /// The scale after a further record.
     fn add(mut self, digit: u8, record: &[u8]) -> LevelScale {
-        if !self.may_have_fatal && members(record).any(|(key, _)| is_syslog_key(key)) {
+        // Syslog has its members on every record. After a low digit without them, they are a coincidence.
+        if !self.may_have_fatal && members(record).any(|(key, value)| is_syslog_member(key, value)) {
             return LevelScale::Syslog;
         }
 
@@ -151,14 +152,25 @@ fn written_digit(record: &[u8]) -> Option<(&[u8], u8)> {
     })
 }
 
-/// Whether a record has a key of syslog, journald or GELF, or a name with `syslog` as a value.
+/// Whether a record's keys or names suggest syslog. That is enough for the record itself, but not for its log.
 fn names_syslog(record: &[u8]) -> bool {
-    members(record)
-        .any(|(key, value)| is_syslog_key(key) || contains(value, "syslog") && !value.contains(&b' '))
+    members(record).any(|(key, value)| {
+        let is_named = contains(value, "syslog") && !value.contains(&b' ');
+        is_named || is_syslog_member(key, value) || contains(key, "syslog") || contains(key, "facility")
+    })
 }
 
-fn is_syslog_key(key: &[u8]) -> bool {
-    key == b"PRIORITY" || ["syslog", "facility", "short_message"].iter().any(|word| contains(key, word))
+/// Whether only syslog, journald and GELF write this member.
+fn is_syslog_member(key: &[u8], value: &[u8]) -> bool {
+    let is_facility = value.first().is_some_and(u8::is_ascii_digit)
+        || value.starts_with(b"local")
+        || matches!(
+            value,
+            b"kern" | b"user" | b"daemon" | b"auth" | b"authpriv" | b"cron" | b"mail" | b"syslog"
+        );
+    key.starts_with(b"SYSLOG_")
+        || matches!(key, b"PRIORITY" | b"short_message")
+        || key == b"facility" && is_facility
 }
 
 /// The keys of a JSON record at any depth, each with its text or number. The record may be escaped.
@@ -220,9 +232,11 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_names_syslog_decides_nothing_for_later_records() {
-        let scale = LevelScale::default().after(b"1", br#"{"level":1,"logger":"syslog-input"}"#);
-        assert_eq!(scale.level_of(1, b"level", br#"{"level":1}"#), Some(Level::Info));
+    fn a_name_that_only_suggests_syslog_decides_nothing_for_later_records() {
+        for member in [r#""logger":"syslog-input""#, r#""facility_id":12"#, r#""facility":"gym""#] {
+            let scale = LevelScale::default().after(b"1", format!(r#"{{"level":1,{member}}}"#).as_bytes());
+            assert_eq!(scale.level_of(1, b"level", br#"{"level":1}"#), Some(Level::Info), "{member}");
+        }
     }
 
     #[test]
