@@ -1,6 +1,8 @@
 //! Recognises the lines of mcpp's NDJSON export by their start, whether they are whole or cut.
 
-use memchr::memmem;
+use std::sync::LazyLock;
+
+use memchr::memmem::{self, Finder};
 
 use super::json;
 
@@ -54,6 +56,13 @@ pub fn parse_id(line: &[u8]) -> Option<u128> {
     let (head, digits) = head.split_at_checked(head.len().checked_sub(32)?)?;
     head.strip_suffix(b"\"id\":\"")?;
     u128::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()
+}
+
+/// The deployment that an exported line names, as it is stored.
+pub fn exported_deployment(line: &[u8]) -> Option<&[u8]> {
+    static KEY: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(br#"","deployment":""#));
+    let rest = &line[KEY.find(line)? + KEY.needle().len()..];
+    Some(&rest[..memchr::memchr(b'"', rest)?])
 }
 
 /// The text of the time with which an exported line starts.

@@ -14,7 +14,7 @@ use mcpp::text::ndjson;
 use serde_json::json;
 use tokio::sync::watch;
 
-use crate::harness::{test_dir, write_file};
+use crate::harness::{mcpp, test_dir, write_file};
 
 /// The size of a part if the file's size is a multiple of it.
 const PART: usize = 8 << 20;
@@ -146,4 +146,18 @@ fn file_that_does_not_start_as_an_export_is_read_in_order() {
     let mut text = format!("2026-03-09 02:00:02,000 INFO {}\n", "x".repeat(1000)).repeat(100);
     fill(&mut text, 2 * PART);
     assert_read_in_parts(&text, 1);
+}
+
+#[test]
+fn the_metrics_of_an_export_have_a_deployment_without_calls() {
+    let line = |number: usize| {
+        let name = if number == 300 { "quiet" } else { "busy" };
+        let time = format!("2026-03-10T03:{:02}:{:02}.000000000Z", number / 60, number % 60);
+        format!("{{\"timestamp\":\"{time}\",\"message\":\"ready\",\"deployment\":\"{name}\"}}\n")
+    };
+    let dir = test_dir();
+    let path = write_file(dir.path(), "export.ndjson", String::from_iter((0..400).map(line)));
+
+    let metrics = mcpp(["metrics", "--file", &path, "--format=prometheus"]).output().assert_code(0);
+    assert!(metrics.text().contains(r#"mcpp_extract_coverage{deployment="quiet",signal="calls"} 0"#));
 }

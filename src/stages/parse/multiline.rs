@@ -13,6 +13,7 @@ mod plain_view;
 use std::sync::Arc;
 
 use memchr::{memchr, memmem};
+use rustc_hash::FxHashSet;
 
 use super::super::Scan;
 use super::continuation::{ContinuationState, RecordClass};
@@ -69,6 +70,8 @@ pub struct MultilineScratch {
     row_map: Vec<u32>,
     /// Old and new row index of each further event that a line was split into, in ascending order.
     split_rows: Vec<(u32, u32)>,
+    /// The hashes of the deployments that this batch's exported lines have introduced.
+    seen_deployments: FxHashSet<u64>,
 }
 
 /// Context for processing one batch.
@@ -120,6 +123,7 @@ impl<'a> MultilineBatch<'a> {
         now: Nanos,
     ) -> MultilineBatch<'a> {
         scratch.parser.next_batch();
+        scratch.seen_deployments.clear();
         state.batches += 1;
         // An envelope may have the level or the text that a condition asks for.
         let held = state.slots.iter().filter_map(|slot| slot.buffered.as_ref()?.origin.as_ref());

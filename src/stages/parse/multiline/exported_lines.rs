@@ -7,11 +7,12 @@
 //! * A container's own output is never taken for an export here, even if it is read from a file.
 
 use fearless_simd::{Level, Simd, dispatch};
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::super::record::finish_record;
 use super::{ContinuationState, MultilineBatch, Parse, ParseFormat, RecordClass};
 use crate::event::{Batch, Identity, Levels, NO_TIME, OutputStream, Row, RowFlags};
-use crate::lexer::export_line::{find_appended_record, starts_like_export};
+use crate::lexer::export_line::{exported_deployment, find_appended_record, starts_like_export};
 
 /// Whether the settings and the kind of partition allow lines of an export.
 pub(super) fn reads_exports(parse: &Parse, batch: &Batch) -> bool {
@@ -82,7 +83,8 @@ impl MultilineBatch<'_> {
             let start = line.raw.start();
             let is_miss = needs_hit && !self.batch.hits.any_within(start, start + line.raw.len());
             // The last line of a run shows `extract` that the untimed lines after it are exported too.
-            if !is_candidate(line) || is_miss && self.starts_with_time(rows.get(at + 1)) {
+            let may_skip = is_miss && self.starts_with_time(rows.get(at + 1));
+            if !is_candidate(line) || may_skip && !self.introduces_deployment(line) {
                 return at;
             }
             let (mut row, zone_state) = (*line, &mut self.state.slots[slot].zone_state);
@@ -94,6 +96,13 @@ impl MultilineBatch<'_> {
             self.emit(slot, at as u32, row, extra, dropped_levels);
         }
         rows.len()
+    }
+
+    /// Whether a line is the batch's first without a hit to name its deployment. Later stages must see that one, or a
+    /// deployment without calls would be missing from their results.
+    fn introduces_deployment(&mut self, line: &Row) -> bool {
+        let Some(name) = exported_deployment(self.batch.text.stored(line.raw)) else { return false };
+        self.scratch.seen_deployments.insert(xxh3_64(name))
     }
 
     /// Emits a line that is not valid JSON as damaged. Returns `false` unless it belongs to an export.
