@@ -19,7 +19,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: ${{ fromJSON(github.event_name == 'schedule' && '["slow"]' || '["lints", "unit", "integration"]') }}
+        part: ${{ fromJSON(github.event_name == 'schedule' && '["advisories", "slow"]' || '["lints", "unit", "integration"]') }}
     runs-on: ubuntu-24.04
     timeout-minutes: ${{ matrix.part == 'slow' && 240 || 90 }}
     steps:
@@ -56,4 +56,5 @@ jobs:
       - name: Leave only the dependencies for the cache
         run: |
           sudo chown -R "$USER" ~/cache
+          rm -rf ~/cache/debug/incremental
           find ~/cache/debug -maxdepth 2 -type f \( -name '*mcpp*' -o -name 'integration-*' \) -delete
