@@ -6,6 +6,7 @@ pub mod analyze;
 pub mod analyze_performance;
 pub mod backup;
 pub mod benchmark;
+pub mod bundle;
 mod changes;
 pub mod check;
 pub mod completions;
@@ -149,6 +150,8 @@ enum CliCommand {
     Wrap(relay::WrapArgs),
     /// Forward HTTP to a server and log each of its tool calls.
     Proxy(Box<relay::ProxyArgs>),
+    /// Write a folder from which `wrap` and `proxy` run in any Linux image.
+    Bundle(bundle::BundleArgs),
     /// Evaluate alert rules, notify, and repair deployments.
     Monitor(Box<monitor::MonitorArgs>),
     /// Show the current alerts, or check, test and export rules.
@@ -310,6 +313,7 @@ fn dispatch(cli: Cli) -> CommandResult {
         Some(CliCommand::Benchmark(args)) => benchmark::run(&args),
         Some(CliCommand::Wrap(args)) => relay::wrap(&args),
         Some(CliCommand::Proxy(args)) => relay::proxy(&args),
+        Some(CliCommand::Bundle(args)) => bundle::run(&args),
         Some(CliCommand::Monitor(args)) => monitor::run(&args),
         Some(CliCommand::Alerts(args)) => alerts::run(&args),
         Some(CliCommand::Deploy(args)) => deploy::run(&args),

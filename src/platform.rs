@@ -8,6 +8,7 @@
 pub mod address;
 mod api_types;
 pub mod backend;
+pub mod bundle;
 pub mod client;
 pub mod deployment;
 pub mod desktop;

@@ -12,7 +12,7 @@ const TASKS: [(&str, &[&str]); 6] = [
     ("Watch servers", &["list", "status", "dashboard", "tools", "metrics", "monitor", "alerts"]),
     ("See and tune tool calls", &["doctor", "wrap", "proxy", "analyze-performance", "benchmark"]),
     ("Deploy servers", &["deploy", "promote", "rollback", "stop", "start", "restart", "backup", "restore"]),
-    (OTHER, &["dlq", "spool", "healthcheck", "list-deployments", "completions", "man"]),
+    (OTHER, &["dlq", "spool", "bundle", "healthcheck", "list-deployments", "completions", "man"]),
 ];
 
 /// The commands that `-h` only names.

@@ -18,8 +18,11 @@ use super::evidence::Evidence;
 use super::quoting::{compose_list, json_list, json_string, shell_line};
 use super::rules::complete_fix;
 
-/// Path of the static binary in the server's container.
+/// Path of the static binary or the bundle in the server's container.
 const MOUNT: &str = "/mcpp";
+
+/// Path of mcpp in a mounted folder.
+const MOUNTED_PROGRAM: &str = "/mcpp/mcpp";
 
 /// The port that is assumed for an HTTP server that reveals none.
 const USUAL_PORT: u16 = 8000;
@@ -33,15 +36,29 @@ const OAUTH: &str = ", and if the server uses OAuth, make that its resource URL"
 /// Stands for a command that mcpp cannot know.
 const UNKNOWN_COMMAND: [&str; 2] = ["COMMAND", "ARGS…"];
 
+/// The form in which a container gets an mcpp that runs in any image.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum MountedKind {
+    /// A statically linked mcpp.
+    #[default]
+    Static,
+    /// The same, which the user must first take from a Linux package.
+    MissingStatic,
+    /// The folder of `mcpp bundle`.
+    Bundle,
+    /// The same, which the user must first write or update.
+    MissingBundle,
+}
+
 /// The paths that snippets refer to.
 #[derive(Clone, Debug, Default)]
 pub struct Installation {
     /// The running program.
     pub program: String,
-    /// A statically linked mcpp, which runs in any image.
-    pub static_program: String,
-    /// Whether the user must build `static_program` first.
-    pub needs_build: bool,
+    /// The file or folder that containers mount.
+    pub mounted: String,
+    /// The form of `mounted`.
+    pub mounted_kind: MountedKind,
     /// Whether the container engine mounts the files of another machine.
     pub is_remote: bool,
     /// The file for call lines of servers without a container log.
@@ -54,21 +71,29 @@ pub struct Installation {
 
 impl Installation {
     fn volume(&self) -> String {
-        format!("{}:{MOUNT}:ro", self.static_program)
+        format!("{}:{MOUNT}:ro", self.mounted)
     }
 
-    /// The steps that provide the static binary, each with a leading separator.
-    fn preparation(&self) -> String {
-        let mut steps = String::new();
-        if self.needs_build {
-            let path = shell_line([self.static_program.as_str()]);
-            steps += &format!(
-                "; first copy the mcpp of a Linux package to {path}, or run `install -D \"$(packaging/build-static)\" \
-                 {path}` in mcpp's source tree on Linux, because only a static mcpp runs in any image"
-            );
+    /// The path of mcpp in the container.
+    fn entry_point(&self) -> &'static str {
+        match self.mounted_kind {
+            MountedKind::Static | MountedKind::MissingStatic => MOUNT,
+            MountedKind::Bundle | MountedKind::MissingBundle => MOUNTED_PROGRAM,
         }
+    }
+
+    /// The steps that provide the mounted mcpp, each with a leading separator.
+    fn preparation(&self) -> String {
+        let path = shell_line([self.mounted.as_str()]);
+        let mut steps = match self.mounted_kind {
+            MountedKind::Static | MountedKind::Bundle => String::new(),
+            MountedKind::MissingStatic => {
+                format!("; first copy the mcpp of a Linux package to {path}, because only that one runs in any image")
+            }
+            MountedKind::MissingBundle => format!("; first run `mcpp bundle`, which writes {path}"),
+        };
         if self.is_remote {
-            steps += &format!("; copy {} to the same path on the engine's host", self.static_program);
+            steps += &format!("; copy {} to the same path on the engine's host", self.mounted);
         }
         steps
     }
@@ -341,7 +366,7 @@ impl ContainerChange<'_> {
         let mut snippet = format!(
             "{}entrypoint: {}\n    command: {}\n    volumes: {}",
             super::compose::service_head(service),
-            compose_list(&[vec![MOUNT.to_owned()], self.relay()].concat()),
+            compose_list(&[vec![self.installation.entry_point().to_owned()], self.relay()].concat()),
             compose_list(&self.command),
             compose_list(&[self.installation.volume()]),
         );
@@ -360,7 +385,7 @@ impl ContainerChange<'_> {
         let mut words = vec!["-v", &volume];
         words.extend(moved.iter().flat_map(|mapping| ["-p", mapping]));
         // `--entrypoint` drops the image's CMD, so the whole command follows.
-        words.extend(["--entrypoint", MOUNT, self.image()]);
+        words.extend(["--entrypoint", self.installation.entry_point(), self.image()]);
         words.extend(relay.iter().chain(&self.command).map(String::as_str));
         let old_mapping = match self.proxy.filter(|_| !moved.is_empty()) {
             Some(proxy) => format!(", and without its `-p` for port {}", proxy.server),
@@ -376,7 +401,7 @@ impl ContainerChange<'_> {
     fn dockerfile(&self) -> Fix {
         let relay = self.relay();
         let (entry_point, arguments) = self.command.split_at(self.details.entry_point.0.len());
-        let words = [MOUNT].into_iter().chain(relay.iter().chain(entry_point).map(String::as_str));
+        let words = [self.installation.entry_point()].into_iter().chain(relay.iter().chain(entry_point).map(String::as_str));
         let mut snippet = format!("COPY mcpp {MOUNT}\nENTRYPOINT {}", json_list(words));
         // ENTRYPOINT drops an inherited CMD. Arguments with secrets belong to the container, not to its image.
         let is_secret = arguments != self.details.arguments.0.as_slice();
@@ -385,7 +410,7 @@ impl ContainerChange<'_> {
         }
         let mut description = format!(
             "append these lines, with a copy of {} as `mcpp` beside it",
-            self.installation.static_program
+            self.installation.mounted
         );
         let moved = self.moved_mappings();
         if !moved.is_empty() {
@@ -407,7 +432,7 @@ impl ContainerChange<'_> {
         let docker =
             ["docker", "run", "-d", "--name", &name, "--network", self.named_network()?, "-v", &volume];
         // With the label, `status` and `monitor` report the proxy's own exit.
-        let image = ["--label", "mcpp.collect=true", "--entrypoint", MOUNT, self.image()];
+        let image = ["--label", "mcpp.collect=true", "--entrypoint", self.installation.entry_point(), self.image()];
         let proxy = ["proxy", "--as", server, "--listen", &listen, "--upstream", &upstream];
         let description = format!(
             "leave the server as it is, start a proxy container, and point clients to {name}:{port}{OAUTH}{}{}",

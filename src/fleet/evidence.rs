@@ -4,14 +4,15 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::config::{Diags, Settings};
-use crate::coverage::{EvidenceByContainer, EvidenceScanner, Installation};
+use crate::coverage::{EvidenceByContainer, EvidenceScanner, Installation, MountedKind};
 use crate::event::reducer::{AnyAggregate, OWN_STATE, Reducer};
 use crate::event::{Batch, Schema};
 use crate::output::{SendError, SummarySink};
 use crate::platform::address::Address;
 use crate::platform::deployment::proxied_by;
 use crate::platform::discovery::EngineChoice;
-use crate::platform::{Deployment, SharedBackend};
+use crate::platform::own_program::Linkage;
+use crate::platform::{Deployment, SharedBackend, bundle};
 
 /// Sink that collects evidence. Clones share it.
 #[derive(Clone, Default)]
@@ -55,16 +56,27 @@ impl SummarySink for EvidenceSink {
 pub(crate) fn installation(is_remote: bool) -> Installation {
     let text = |path: &Path| path.to_string_lossy().into_owned();
     let home = std::env::var_os("HOME").map_or_else(std::env::temp_dir, PathBuf::from);
-    let program = std::env::current_exe().unwrap_or_else(|_| PathBuf::from("mcpp"));
-    let static_program = if crate::platform::own_program::is_static() {
-        program.clone()
-    } else {
-        home.join(".local/bin/mcpp-static")
+    let linkage = Linkage::detect();
+    let program = match &linkage {
+        Linkage::Bundled(folder) => folder.join(bundle::PROGRAM),
+        _ => std::env::current_exe().unwrap_or_else(|_| PathBuf::from("mcpp")),
     };
+
+    let copied = home.join(".local/bin/mcpp-static");
+    let default_folder = home.join(bundle::DEFAULT_FOLDER);
+    let (mounted, mounted_kind) = match linkage {
+        Linkage::Static => (program.clone(), MountedKind::Static),
+        Linkage::Bundled(folder) => (folder, MountedKind::Bundle),
+        _ if bundle::is_current(&default_folder) => (default_folder, MountedKind::Bundle),
+        _ if copied.is_file() => (copied, MountedKind::Static),
+        _ if bundle::is_supported(&linkage) => (default_folder, MountedKind::MissingBundle),
+        _ => (copied, MountedKind::MissingStatic),
+    };
+
     Installation {
         program: text(&program),
-        needs_build: !static_program.is_file(),
-        static_program: text(&static_program),
+        mounted: text(&mounted),
+        mounted_kind,
         is_remote,
         call_log: text(&home.join("mcpp-calls.log")),
         cluster_flags: Vec::new(),

@@ -8,7 +8,7 @@ use std::ffi::OsString;
 use std::io::{self, PipeWriter};
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::process::CommandExt as _;
-use std::path::Path;
+use std::path::PathBuf;
 use std::process::{ChildStdin, Command, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -24,11 +24,11 @@ use super::call_table::ServerExit;
 use super::descriptors::{self, READ_SIZE, ServerOutput, ServerRead};
 use super::log_queue::LogQueue;
 use super::watcher::Watcher;
+use crate::platform::bundle;
+use crate::platform::own_program::{Linkage, RUNNING_FILE};
 
 /// The first argument with which the relay runs itself to start the server; see [`exec_server`].
 pub const EXEC_ARGUMENT: &str = "__exec";
-
-const OWN_PROGRAM: &str = "/proc/self/exe";
 
 const FORWARDED: [Signal; 6] =
     [Signal::TERM, Signal::INT, Signal::HUP, Signal::QUIT, Signal::USR1, Signal::USR2];
@@ -65,8 +65,8 @@ impl Server {
         let (program, arguments) =
             command.split_first().ok_or_else(|| io::Error::other("the command is empty"))?;
         let mut process = Command::new(program);
-        if cfg!(target_os = "linux") && Path::new(OWN_PROGRAM).exists() {
-            process = Command::new(OWN_PROGRAM);
+        if let Some(own_program) = own_program() {
+            process = Command::new(own_program);
             process.arg(EXEC_ARGUMENT).arg(std::process::id().to_string()).arg(program);
         }
         let stdio = |is_piped| if is_piped { Stdio::piped() } else { Stdio::inherit() };
@@ -172,6 +172,16 @@ impl Server {
     }
 }
 
+/// The file with which the relay runs itself again, on Linux.
+fn own_program() -> Option<PathBuf> {
+    if let Linkage::Bundled(folder) = Linkage::detect() {
+        return Some(folder.join(bundle::PROGRAM));
+    }
+
+    let running = PathBuf::from(RUNNING_FILE);
+    (cfg!(target_os = "linux") && running.exists()).then_some(running)
+}
+
 /// Installs handlers for the forwarded signals and for the exit of a child.
 fn receive_signals() -> io::Result<mpsc::Receiver<Origin>> {
     let mut signals =
@@ -239,7 +249,12 @@ pub fn exec_server(arguments: &[OsString]) -> RelayError {
     if relay.to_str() != Some(&std::os::unix::process::parent_id().to_string()) {
         return io::Error::other("the relay has exited").into();
     }
-    program_error(program, Command::new(program).args(arguments).exec())
+
+    let mut server = Command::new(program);
+    if matches!(Linkage::detect(), Linkage::Bundled(_)) {
+        bundle::restore_loader_variables(&mut server);
+    }
+    program_error(program, server.args(arguments).exec())
 }
 
 fn program_error(program: &OsString, cause: io::Error) -> RelayError {

@@ -8,6 +8,7 @@ mod aggregate;
 mod alerts;
 mod analyze;
 mod backup;
+mod bundle;
 mod collector;
 mod commands;
 mod config_errors;

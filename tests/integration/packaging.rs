@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 use serde_json::{Value, json};
 
 use crate::harness::services::{BUSYBOX, ContainerBuilder, Engine, FASTMCP, docker, unique};
-use crate::harness::{export, mcpp, test_dir, wait_until, write_file};
+use crate::harness::{export, isolated, mcpp, test_dir, wait_until, write_file};
 use crate::sidecar::sum;
 
 fn shipped(name: &str) -> String {
@@ -101,45 +101,30 @@ fn image_reads_containers_unprivileged_and_is_healthy() {
     engine.cli(["rmi", &image]);
 }
 
-/// The path of a static binary, linked as in `build-static`. The script itself would wait for cargo's lock, which clippy
-/// holds in `.ci/run`.
+/// The path of the static binary. `.ci/run` builds it before the tests, because clippy holds cargo's lock beside them.
 static STATIC_MCPP: LazyLock<String> = LazyLock::new(|| {
-    const FLAG: &str = "target-feature=+crt-static";
-    assert!([FLAG, "packaging/nss.c"].iter().all(|part| shipped("build-static").contains(part)));
-    let deps = Path::new(env!("CARGO_BIN_EXE_mcpp")).with_file_name("deps");
-    let newest = |pattern: &str| {
-        let libraries = glob::glob(&format!("{}/{pattern}", deps.display())).unwrap().flatten();
-        libraries.max_by_key(|path| path.metadata().unwrap().modified().unwrap()).unwrap()
-    };
-    let output = format!("{}/mcpp-static", env!("CARGO_TARGET_TMPDIR"));
-    // Tests in other processes share the file, and only the first one links it.
-    let lock = std::fs::File::create(format!("{output}.lock")).unwrap();
+    let dynamic = Path::new(env!("CARGO_BIN_EXE_mcpp"));
+    let output = dynamic.parent().unwrap().with_file_name("static/mcpp");
+    // Tests in other processes share the file, and only the first one builds it.
+    let lock = std::fs::File::create(format!("{}/static.lock", env!("CARGO_TARGET_TMPDIR"))).unwrap();
     lock.lock().unwrap();
-    let modified = |path: &str| std::fs::metadata(path).and_then(|file| file.modified()).ok();
-    if modified(&output) > modified(env!("CARGO_BIN_EXE_mcpp")) {
-        return output;
+
+    let modified = |path: &Path| std::fs::metadata(path).and_then(|file| file.modified()).ok();
+    if modified(&output) <= modified(dynamic) {
+        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/build-static");
+        let built = Command::new(script).args(["--profile", "dev"]).output().unwrap();
+        assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
     }
-    let mut rustc = Command::new("rustc");
-    rustc.args(["--edition=2024", "src/main.rs", "-C", FLAG, "-C", "strip=symbols", "-o", &output]);
-    rustc.arg("-Clink-arg=packaging/nss.c");
-    for name in ["mcpp", "git_version"] {
-        rustc.arg(format!("--extern={name}={}", newest(&format!("lib{name}-*.rlib")).display()));
-    }
-    rustc
-        .arg(format!("-Ldependency={}", deps.display()))
-        .env("CARGO_MANIFEST_DIR", env!("CARGO_MANIFEST_DIR"));
-    let linked = rustc.current_dir(env!("CARGO_MANIFEST_DIR")).output().unwrap();
-    assert!(linked.status.success(), "{}", String::from_utf8_lossy(&linked.stderr));
-    output
+    output.to_str().unwrap().to_owned()
 });
 
 /// Defines `answer`, which prints the response to the call in `$request`. The tool `break` fails.
-const ANSWER: &str = r#"answer() {
+pub const ANSWER: &str = r#"answer() {
     id=${request#*\"id\":}; failed=false; case $request in *break*) failed=true; esac
     echo "{\"jsonrpc\":\"2.0\",\"id\":${id%%,*},\"result\":{\"content\":[],\"isError\":$failed}}"
 }"#;
 
-fn request(id: usize, tool: &str) -> String {
+pub fn request(id: usize, tool: &str) -> String {
     json!({ "jsonrpc": "2.0", "id": id, "method": "tools/call", "params": { "name": tool } }).to_string()
 }
 
@@ -199,8 +184,20 @@ fn doctor_of_a_static_binary_mounts_that_binary() {
         String::from_utf8(doctor.output().unwrap().stdout).unwrap()
     };
     let (own, other) = (advice(&STATIC_MCPP), advice(env!("CARGO_BIN_EXE_mcpp")));
-    assert!(own.contains(&format!("{}:", *STATIC_MCPP)) && !own.contains("build-static"), "{own}");
-    assert!(other.contains("build-static"), "{other}");
+    assert!(own.contains(&format!("{}:", *STATIC_MCPP)) && !own.contains("bundle"), "{own}");
+    assert!(other.contains("bundle"), "{other}");
+}
+
+#[test]
+#[ignore = "needs docker"]
+fn bundle_of_a_static_binary_is_that_binary() {
+    let (engine, dir) = (docker(), test_dir());
+    let folder = dir.path().join("bundle");
+    assert!(isolated(&*STATIC_MCPP).arg("bundle").arg(&folder).output().unwrap().status.success());
+
+    let container = engine.container(unique("bundled"), BUSYBOX);
+    let container = container.option(format!("--volume={}:/mcpp:ro", folder.display()));
+    assert_eq!(container.command(["/mcpp/mcpp", "wrap", "--", "sh", "-c", "exit 7"]).start().wait(), 7);
 }
 
 #[test]

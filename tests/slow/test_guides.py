@@ -157,7 +157,7 @@ class Guides(ClusterCase):
         compose = conda_program("docker-compose")
         # `logs` would abbreviate a longer name.
         self.private["demo"] = f"q{self.name[-3:]}"
-        self.stand_ins |= {"docker compose": str(compose), "~/.cargo/bin/mcpp": str(MCPP)}
+        self.stand_ins |= {"docker compose": str(compose)}
         self.addCleanup(run, compose, "--project-name", self.private["demo"], "down", "--timeout", 1)
         self.follow("1-first-steps.md")
 

@@ -204,7 +204,7 @@ fn report_renders_as_text_and_json() {
     let variables = vec![("PYTHONUNBUFFERED".to_owned(), "1".to_owned())];
     let details = Some(Box::new(Details { arguments, open_stdin: true, variables, ..Details::default() }));
     let deployment = Deployment { name: "mcp\u{1b}[31m-a\n".to_owned(), details, ..Deployment::default() };
-    let installation = Installation { static_program: "/bin/mcpp".to_owned(), ..Installation::default() };
+    let installation = Installation { mounted: "/bin/mcpp".to_owned(), ..Installation::default() };
     let report = DoctorReport::new(deployment, Some(0), &seen, &installation);
     assert_eq!(
         report.to_text(DefaultZone::Fixed(0), false),

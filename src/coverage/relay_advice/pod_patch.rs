@@ -5,7 +5,7 @@
 
 use serde_json::{Value, json};
 
-use super::{ContainerChange, MOUNT, OAUTH, ProxyPorts, UNKNOWN_COMMAND, complete_fix, shell_line};
+use super::{ContainerChange, MOUNT, MOUNTED_PROGRAM, OAUTH, ProxyPorts, UNKNOWN_COMMAND, complete_fix, shell_line};
 use crate::platform::replica::{Replica, Workload, restricted_security_context};
 use crate::platform::select::has_operator;
 use crate::stages::extract::program_catalog::{Fix, PasteTarget};
@@ -90,7 +90,7 @@ impl ContainerChange<'_> {
     fn with_wrapper(&self, replica: &Replica) -> (Value, String) {
         let mut steps =
             "; an image as a volume needs Kubernetes 1.35, or the feature gate ImageVolume".to_owned();
-        let mut command = vec![format!("{MOUNT}{MOUNT}")];
+        let mut command = vec![MOUNTED_PROGRAM.to_owned()];
         command.extend(self.relay());
         // Only the image knows its entry point. The container's `args` stay.
         match self.details.entry_point.0.len() {

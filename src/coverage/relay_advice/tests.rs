@@ -4,7 +4,7 @@ use crate::platform::deployment::CommandLine;
 fn installation() -> Installation {
     Installation {
         program: "/usr/bin/mcpp".to_owned(),
-        static_program: "/opt/my tools/mcpp".to_owned(),
+        mounted: "/opt/my tools/mcpp".to_owned(),
         call_log: "/home/a/mcpp-calls.log".to_owned(),
         ..Installation::default()
     }
@@ -129,10 +129,25 @@ fn secrets_in_the_command_are_masked() {
 }
 
 #[test]
-fn missing_static_binary_is_built_first() {
-    let installation = Installation { needs_build: true, ..installation() };
-    let all = for_container(&shop(Vec::new()), &command(&[], &["a"]), &Evidence::default(), &installation);
-    assert!(all[0].description.contains("`install -D \"$(packaging/build-static)\" '/opt/my tools/mcpp'`"));
+fn each_form_of_the_mounted_mcpp_has_its_entry_point_and_first_step() {
+    for (mounted_kind, entry_point, first_step) in [
+        (MountedKind::Static, "/mcpp", None),
+        (MountedKind::MissingStatic, "/mcpp", Some("copy the mcpp of a Linux package to '/opt/my tools/mcpp'")),
+        (MountedKind::Bundle, "/mcpp/mcpp", None),
+        (MountedKind::MissingBundle, "/mcpp/mcpp", Some("run `mcpp bundle`")),
+    ] {
+        let installation = Installation { mounted_kind, ..installation() };
+        let all = for_container(&shop(Vec::new()), &command(&[], &["a"]), &Evidence::default(), &installation);
+
+        assert!(all[0].snippet.contains(&format!(":/mcpp:ro' --entrypoint {entry_point} shop:1")), "{all:?}");
+        assert!(all[1].snippet.contains(&format!("ENTRYPOINT [\"{entry_point}\", ")), "{all:?}");
+        for fix in &all[..2] {
+            match first_step {
+                Some(step) => assert!(fix.description.contains(&format!("; first {step}")), "{fix:?}"),
+                None => assert!(!fix.description.contains("; first "), "{fix:?}"),
+            }
+        }
+    }
 }
 
 #[test]

@@ -1,0 +1,245 @@
+//! A bundle: a folder with mcpp, its loader and its libraries, which runs in any Linux image.
+//!
+//! * [`PROGRAM`] is the entry point: the launcher of `bundle/launcher.c`, or a static mcpp by itself. The rest is in `lib/`.
+//! * Only an empty folder or an earlier bundle is written to.
+//! * The folder keeps its inode and its files are replaced by renaming, so containers that mount it keep running.
+
+use std::ffi::{OsStr, OsString};
+use std::fs::{self, File, Permissions};
+use std::io;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use super::own_program::{BUNDLED_LOADER, Linkage, RUNNING_FILE};
+
+/// The file that starts mcpp.
+pub const PROGRAM: &str = "mcpp";
+
+/// The default folder, below the user's home.
+pub const DEFAULT_FOLDER: &str = ".local/share/mcpp/bundle";
+
+const LIBRARIES: &str = "lib";
+
+/// Marks a folder as a bundle.
+const MARK: &str = "mcpp-bundle.txt";
+const MARK_TEXT: &str = "`mcpp bundle` wrote this folder, and replaces `mcpp` and `lib` when it runs again.\n";
+
+/// Empty if the build could not compile it.
+const LAUNCHER: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/launcher"));
+
+/// Before version 2.34, glibc loads these to resolve a host name.
+const NAME_SERVICES: [&str; 3] = ["libnss_files.so.2", "libnss_dns.so.2", "libresolv.so.2"];
+
+/// Why no bundle was written.
+#[derive(Debug, thiserror::Error)]
+pub enum BundleError {
+    /// This system or build has no bundles.
+    #[error(
+        "cannot bundle this mcpp: that needs Linux on x86-64 or ARM64, with /proc; mount the mcpp of a Linux package instead"
+    )]
+    Unsupported,
+    /// The running program is part of a bundle.
+    #[error("this mcpp runs from the bundle {}; copy that folder, or run the installed mcpp", .0.display())]
+    Bundled(PathBuf),
+    /// The folder has the user's own files.
+    #[error("{} is neither empty nor a bundle; name another folder", .0.display())]
+    Occupied(PathBuf),
+    /// The loader did not list the libraries.
+    #[error("cannot list mcpp's libraries with {}: {cause}; mount the mcpp of a Linux package instead", loader.display())]
+    Libraries {
+        /// The machine's loader.
+        loader: PathBuf,
+        /// Its error.
+        cause: io::Error,
+    },
+    /// A file could not be copied.
+    #[error("cannot write the bundle {}: {cause}; {}", folder.display(), remedy(cause))]
+    Write {
+        /// The bundle's folder.
+        folder: PathBuf,
+        /// The system's error.
+        cause: io::Error,
+    },
+}
+
+fn remedy(cause: &io::Error) -> &'static str {
+    if cause.kind() == io::ErrorKind::PermissionDenied {
+        "name another folder, or remove this one if Docker has created it as root for a container that started too early"
+    } else {
+        "name another folder"
+    }
+}
+
+/// A file of `lib/`.
+#[derive(Debug, PartialEq, Eq)]
+struct Part {
+    name: OsString,
+    source: PathBuf,
+}
+
+/// Whether the running program can write a bundle.
+pub fn is_supported(linkage: &Linkage) -> bool {
+    match linkage {
+        Linkage::Static => true,
+        Linkage::Dynamic(_) => !LAUNCHER.is_empty(),
+        Linkage::Bundled(_) | Linkage::Unknown => false,
+    }
+}
+
+/// Whether `folder` has a bundle of the running, dynamically linked program.
+pub fn is_current(folder: &Path) -> bool {
+    let version = |path: &Path| fs::metadata(path).and_then(|file| Ok((file.len(), file.modified()?))).ok();
+    let bundled = version(&folder.join(LIBRARIES).join(PROGRAM));
+    folder.join(PROGRAM).is_file() && bundled.is_some() && bundled == version(Path::new(RUNNING_FILE))
+}
+
+/// Writes a bundle of the running program to `folder`.
+pub fn write(folder: &Path) -> Result<(), BundleError> {
+    let parts = match Linkage::detect() {
+        Linkage::Bundled(own) => return Err(BundleError::Bundled(own)),
+        linkage if !is_supported(&linkage) => return Err(BundleError::Unsupported),
+        Linkage::Dynamic(loader) => {
+            parts_of_running_program(&loader).map_err(|cause| BundleError::Libraries { loader, cause })?
+        }
+        Linkage::Static | Linkage::Unknown => Vec::new(),
+    };
+
+    let failed = |cause| BundleError::Write { folder: folder.to_owned(), cause };
+    fs::create_dir_all(folder).map_err(failed)?;
+    let lock = File::open(folder).map_err(failed)?;
+    // Some network file systems have no locks. Only a second `mcpp bundle` at the same time needs one.
+    drop(lock.lock());
+
+    let is_empty = fs::read_dir(folder).map_err(failed)?.next().is_none();
+    if !is_empty && !folder.join(MARK).is_file() {
+        return Err(BundleError::Occupied(folder.to_owned()));
+    }
+    replace_files(folder, &parts).map_err(failed)
+}
+
+/// The running program, its loader and its libraries.
+fn parts_of_running_program(loader: &Path) -> io::Result<Vec<Part>> {
+    let program = format!("/proc/{}/exe", std::process::id());
+    let listing = Command::new(loader).args(["--list", &program]).env_remove("LD_PRELOAD").output()?;
+    if !listing.status.success() {
+        return Err(io::Error::other(String::from_utf8_lossy(&listing.stderr).trim().to_owned()));
+    }
+    let mut parts = listed_libraries(&listing.stdout);
+
+    let glibc = parts.iter().find(|part| part.name == "libc.so.6").map(|part| part.source.clone());
+    for name in NAME_SERVICES {
+        if let Some(source) = glibc.as_ref().map(|glibc| glibc.with_file_name(name))
+            && source.is_file()
+        {
+            parts.push(Part { name: name.into(), source });
+        }
+    }
+
+    parts.push(Part { name: BUNDLED_LOADER.into(), source: loader.to_owned() });
+    parts.push(Part { name: PROGRAM.into(), source: RUNNING_FILE.into() });
+    Ok(parts)
+}
+
+/// Reads the lines `NAME => PATH (ADDRESS)` of a loader's list. The others name the loader and the kernel's own library.
+fn listed_libraries(listing: &[u8]) -> Vec<Part> {
+    let mut parts = Vec::new();
+    for line in listing.split(|byte| *byte == b'\n') {
+        let line = line.trim_ascii();
+        let (Some(arrow), Some(address)) = (memchr::memmem::find(line, b" => /"), memchr::memmem::rfind(line, b" (0x"))
+        else {
+            continue;
+        };
+
+        let (name, source) = (&line[..arrow], line.get(arrow + b" => ".len()..address).unwrap_or_default());
+        if !name.contains(&b'/') {
+            parts.push(Part { name: OsStr::from_bytes(name).into(), source: OsStr::from_bytes(source).into() });
+        }
+    }
+    parts
+}
+
+/// Puts the new files in place once all are written. Without `parts`, the running program is static.
+fn replace_files(folder: &Path, parts: &[Part]) -> io::Result<()> {
+    fs::write(folder.join(MARK), MARK_TEXT)?;
+    open_to_all(folder)?;
+
+    let libraries = folder.join(LIBRARIES);
+    let (new_libraries, old_libraries) = (libraries.with_extension("new"), libraries.with_extension("old"));
+    // An interrupted run may have left these.
+    unless_missing(fs::remove_dir_all(&new_libraries))?;
+    unless_missing(fs::remove_dir_all(&old_libraries))?;
+
+    fs::create_dir(&new_libraries)?;
+    open_to_all(&new_libraries)?;
+    for part in parts {
+        copy(&part.source, &new_libraries.join(&part.name))?;
+    }
+
+    let new_program = folder.join(PROGRAM).with_extension("new");
+    if parts.is_empty() {
+        copy(Path::new(RUNNING_FILE), &new_program)?;
+    } else {
+        fs::write(&new_program, LAUNCHER)?;
+        open_to_all(&new_program)?;
+    }
+
+    unless_missing(fs::rename(&libraries, &old_libraries))?;
+    fs::rename(&new_libraries, &libraries)?;
+    fs::rename(&new_program, folder.join(PROGRAM))?;
+    unless_missing(fs::remove_dir_all(&old_libraries))
+}
+
+/// Copies a file with its time, by which [`is_current`] knows the program.
+fn copy(source: &Path, target: &Path) -> io::Result<()> {
+    let (mut from, mut to) = (File::open(source)?, File::create(target)?);
+    io::copy(&mut from, &mut to)?;
+    to.set_modified(from.metadata()?.modified()?)?;
+    open_to_all(target)
+}
+
+/// A container may run as any user, whatever the umask is.
+fn open_to_all(path: &Path) -> io::Result<()> {
+    fs::set_permissions(path, Permissions::from_mode(0o755))
+}
+
+fn unless_missing(result: io::Result<()>) -> io::Result<()> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        other => other,
+    }
+}
+
+/// Gives `command` the `LD_` variables back that the launcher has hidden from the bundle's loader.
+pub fn restore_loader_variables(command: &mut Command) {
+    for (hidden, value) in std::env::vars_os() {
+        if let Some(rest) = hidden.as_bytes().strip_prefix(b"LD-") {
+            command.env_remove(&hidden).env(OsStr::from_bytes(&[b"LD_", rest].concat()), value);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn part(name: &str, source: &str) -> Part {
+        Part { name: name.into(), source: source.into() }
+    }
+
+    #[test]
+    fn libraries_are_read_from_the_lists_of_glibc_and_musl() {
+        let glibc = "\tlinux-vdso.so.1 (0x00007ffd4b5f1000)\n\
+                     \tlibz.so.1 => /opt/my (0x) libs/libz.so.1 (0x00007f3a9c1e5000)\n\
+                     \tlibc.so.6 => /lib64/libc.so.6 (0x00007f3a9c004000)\n\
+                     \t/lib64/ld-linux-x86-64.so.2 => /usr/lib64/ld-linux-x86-64.so.2 (0x00007f3aa0228000)\n";
+        assert_eq!(
+            listed_libraries(glibc.as_bytes()),
+            [part("libz.so.1", "/opt/my (0x) libs/libz.so.1"), part("libc.so.6", "/lib64/libc.so.6")]
+        );
+
+        let musl = "\t/lib/ld-musl-x86_64.so.1 (0x7f6d2a5c1000)\n\tlibgcc_s.so.1 => /usr/lib/libgcc_s.so.1 (0x7f6d2a59d000)\n";
+        assert_eq!(listed_libraries(musl.as_bytes()), [part("libgcc_s.so.1", "/usr/lib/libgcc_s.so.1")]);
+    }
+}
