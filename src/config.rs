@@ -27,6 +27,6 @@ pub use settings::Settings;
 pub use units::{Interval, Size};
 
 /// The default of a switch that is on.
-pub(crate) fn yes() -> bool {
+pub fn yes() -> bool {
     true
 }

@@ -59,6 +59,7 @@ use futures_util::FutureExt as _;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
+use crate::net::tasks;
 use crate::platform::{Client, ClientError, Deployment};
 
 /// Why a command did not finish.
@@ -243,7 +244,7 @@ impl Deployer {
         work: impl FnOnce(archive::Progress<'_>) -> T + Send + 'static,
     ) -> impl Future<Output = T> {
         let deployer = self.clone();
-        let thread = tokio::task::spawn_blocking(move || {
+        let thread = tasks::spawn_blocking(move || {
             work(&|done| {
                 deployer.reporter.progress(done, total);
                 deployer.check_interrupted().map_err(io::Error::other)

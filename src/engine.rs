@@ -133,7 +133,7 @@ impl RunOutcome {
 }
 
 /// Hint for thread creation errors.
-pub(crate) const THREADS: &str =
+pub const THREADS: &str =
     "raise the limit on processes (`ulimit -u`, a container's `pids_limit`) or on memory";
 
 /// Why a run could not start or continue.

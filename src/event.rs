@@ -23,7 +23,7 @@ pub mod span;
 pub mod span_fields;
 pub mod stage_state;
 pub mod time;
-pub(crate) mod time_resolution;
+pub mod time_resolution;
 pub mod tool_calls;
 pub mod value;
 

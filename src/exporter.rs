@@ -18,9 +18,9 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::engine::RunOutcome;
+use crate::engine_watch::{EngineWatch, ProbeSettings, WatchSettings};
 use crate::event::{BoxFuture, Nanos};
 use crate::fleet::health_tracker::HealthTracker;
-use crate::fleet::watch::{EngineWatch, ProbeSettings, WatchSettings};
 use crate::health::container_metrics;
 use crate::metrics::catalog::lookup;
 use crate::metrics::{MetricValue, MetricsSnapshot, Series};
@@ -71,7 +71,7 @@ impl Exporter {
         let mut reader = request
             .serve_tools(listen, |server| {
                 own.sink.get_or_init(|| server);
-                Box::new(own)
+                Box::new(PageSink(own))
             })
             .follow()?;
 
@@ -157,18 +157,21 @@ impl ExporterPage {
     }
 }
 
-impl MetricSink for Arc<ExporterPage> {
+/// The page as the sink of the pipeline that counts calls.
+struct PageSink(Arc<ExporterPage>);
+
+impl MetricSink for PageSink {
     fn open(&self) -> Result<(), SendError> {
-        self.server().open()?;
-        (self.notify)(&format!("metrics are at http://{}/metrics", self.listen));
+        self.0.server().open()?;
+        (self.0.notify)(&format!("metrics are at http://{}/metrics", self.0.listen));
         Ok(())
     }
 
     fn publish(&self, metrics: Arc<MetricsSnapshot>) {
-        self.update(|shown| shown.tools = metrics);
+        self.0.update(|shown| shown.tools = metrics);
     }
 
     fn close(&self) -> BoxFuture<'_, Result<(), SendError>> {
-        self.server().close()
+        self.0.server().close()
     }
 }

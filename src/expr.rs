@@ -32,7 +32,7 @@ use crate::event::{Field, FieldDemand, Level, Schema};
 pub use eval::EvalScratch;
 pub use requirement::Upstream;
 use term::{Term, TermKind};
-pub(crate) use value::{elements, plain, quantity};
+pub use value::{elements, plain, quantity};
 
 /// The value of `now()`. Only a command that reads a log once has it: a pipeline's results must not depend on the clock.
 static NOW: std::sync::OnceLock<crate::event::Nanos> = std::sync::OnceLock::new();

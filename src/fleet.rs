@@ -2,7 +2,7 @@
 //!
 //! `snapshot` supplies both dashboards:
 //!
-//! * Each engine has a `watch`, a `HealthState`, and one redacting pipeline that counts calls and collects the feed of
+//! * Each engine has an `EngineWatch`, a `HealthState`, and one redacting pipeline that counts calls and collects the feed of
 //!   errors. Another pipeline follows only the selected server, from before its trouble (`snapshot/log_excerpt.rs`).
 //! * Twice a second, a snapshot applies the new counts and the latest poll, and sorts the findings and the monitors'
 //!   alerts into rows. Durations are merged only for the selected server.
@@ -14,4 +14,3 @@ pub(crate) mod monitors;
 pub(crate) mod snapshot;
 pub mod tool_counts;
 pub mod tool_metrics;
-pub mod watch;

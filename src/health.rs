@@ -7,7 +7,7 @@
 //! ```text
 //! logs ──▶ activity::ActivityCounter ──▶ LogCounts ──┐
 //!                                                    ├─▶ HealthState ──▶ rules ──▶ Findings
-//! container engine ──▶ fleet::watch ──▶ EnginePoll ──┘
+//! container engine ──▶ engine_watch ──▶ EnginePoll ──┘
 //! ```
 //!
 //! Each view owns a `HealthState`: `fleet/health_tracker.rs` for commands such as `status` and `metrics`, the dashboard
@@ -34,7 +34,7 @@ mod settings;
 mod sidecar_rules;
 pub mod slowdown;
 mod state;
-pub(crate) mod status_text;
+pub mod status_text;
 #[cfg(test)]
 pub(crate) mod testing;
 pub mod thresholds;

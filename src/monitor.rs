@@ -34,6 +34,7 @@ use crate::plan::Plan;
 use crate::plan::alerting::PlannedAlerts;
 use crate::platform::discovery::EngineChoice;
 use crate::platform::select::ResolvedSelection;
+use crate::sorting::IntoMap as _;
 use crate::telemetry::Progress;
 use command_flags::CommandFlags;
 use forwarders::ForwarderPoller;
@@ -245,7 +246,7 @@ impl EvaluationLoop {
         for (at, poller) in pollers.iter().enumerate() {
             poller.set_serving(serving.clone());
             let own = decisions.scale_queries.iter().filter(|((engine, _), _)| *engine == at);
-            poller.scale_queries.replace(own.map(|((_, group), holds)| (group.clone(), *holds)).collect());
+            poller.scale_queries.replace(own.map(|((_, group), holds)| (group.clone(), *holds)).into_map());
         }
         let alerts: Vec<_> =
             self.evaluator.to_notify().into_iter().map(|alert| self.flags.apply(alert)).collect();

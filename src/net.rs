@@ -7,6 +7,7 @@ pub mod http_server;
 pub mod kafka;
 pub mod otlp;
 pub mod server_tls;
+pub mod tasks;
 pub mod tls;
 pub mod web_config;
 pub mod worker;

@@ -29,7 +29,7 @@ pub mod network_sink;
 pub mod protobuf;
 pub mod renewed_sink;
 pub mod request_body;
-pub(crate) mod s3;
+pub mod s3;
 #[cfg(test)]
 pub(crate) mod test_batch;
 

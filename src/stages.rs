@@ -24,6 +24,9 @@ pub mod throttle;
 pub mod unnest;
 pub mod when;
 
+pub use fields::field_writer::read_only_reason;
+pub use fields::key_aliases::field_for_key;
+
 use serde_json::Value;
 
 use crate::config::{Diags, Settings};

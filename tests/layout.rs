@@ -15,7 +15,7 @@ const LAYERS: &[&[&str]] = &[
     &["analyze", "benchmark", "exporter", "monitor", "test_runner"],
     &["trends"],
     &["fleet"],
-    &["reading"],
+    &["engine_watch", "reading"],
     &["engine"],
     &["plan"],
     &["alerts", "coverage"],
@@ -27,7 +27,7 @@ const LAYERS: &[&[&str]] = &[
     &["checkpoint", "masking", "metrics", "platform", "text"],
     &["net", "skipping"],
     &["event", "config"],
-    &["lexer", "telemetry", "wording"],
+    &["lexer", "sorting", "telemetry", "wording"],
 ];
 
 /// The modules beside the pipeline, each with the lowest module that may import it.
@@ -305,7 +305,8 @@ fn every_kind_has_its_file_and_every_file_of_a_kind_is_listed() {
 fn every_dependency_is_explained_and_used() {
     let manifest = fs::read_to_string(root().join("Cargo.toml")).unwrap();
     let rust = ["src", "tests", "benches"].into_iter().flat_map(|dir| files(&root().join(dir)));
-    let rust: String = rust.chain([root().join("build.rs")]).filter_map(|path| fs::read_to_string(path).ok()).collect();
+    let rust: String =
+        rust.chain([root().join("build.rs")]).filter_map(|path| fs::read_to_string(path).ok()).collect();
     let (mut inside, mut count, mut silent) = (false, 0, Vec::new());
     for line in manifest.lines() {
         if line.starts_with('[') {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::event::ErrorClass;
 use crate::lexer::pattern;
+use crate::sorting::SharedSort as _;
 
 /// Whether a cause is only the class of a failure without a text: `lost`, `protocol (HTTP 500)`.
 pub fn is_class(text: &str) -> bool {
@@ -27,7 +28,7 @@ pub fn top_causes<'a>(texts: impl Iterator<Item = (&'a str, u64)>) -> String {
         *group = (text, group.1 + count);
     }
     let mut groups: Vec<_> = groups.into_values().collect();
-    groups.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+    groups.shared_sort_by_key(|(_, count)| std::cmp::Reverse(*count));
     let line =
         |(text, count): (&str, u64)| if count > 1 { format!("{text} (×{count})") } else { text.into() };
     groups.into_iter().take(3).map(line).collect::<Vec<_>>().join("\n")

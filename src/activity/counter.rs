@@ -21,6 +21,7 @@ use crate::event::{
     Batch, DAY, ErrorClass, Event, Field, HOUR, Level, NO_TIME, Nanos, OutputStream, Row, RowFlags, SECOND,
     ServerId, Signals, Value,
 };
+use crate::sorting::IntoMap as _;
 use crate::text::human::{self, CallLine, failure_reason};
 
 /// The weight of the window entries that wait to be applied. The way to a monitor has up to six such collections.
@@ -293,7 +294,7 @@ fn record_coverage(delta: &mut LogCounts, batch: &Batch) {
             let summarise = |(tool, (all, watched))| {
                 (tool, OpenCalls { starts: OpenCalls::new(watched).starts, ..OpenCalls::new(all) })
             };
-            starts.into_iter().map(summarise).collect()
+            starts.into_iter().map(summarise).into_map()
         });
         let id = batch.server_id(origin, label_text(Value::Text(deployment.as_bytes())));
         let state = delta.states.entry(id).or_default();

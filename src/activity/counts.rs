@@ -19,6 +19,7 @@ use super::tool_events::ToolEvent;
 use crate::event::{ErrorClass, MINUTE, NO_TIME, Nanos, SECOND, ServerId, Signals};
 use crate::metrics::histogram::DURATION_BOUNDS;
 use crate::metrics::{Histogram, Percentiles};
+use crate::sorting::IntoMap as _;
 
 /// Distinct failure causes kept per tool and window.
 const MAX_CAUSES: usize = 8;
@@ -104,7 +105,10 @@ impl Service {
     pub fn to_labels(&self) -> Labels {
         let name = (if self.is_template { "template" } else { "deployment" }, &*self.id.name);
         let known = [name, ("team", &self.team)].into_iter().filter(|(_, value)| !value.is_empty());
-        known.chain(self.id.scope_labels()).map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
+        known
+            .chain(self.id.scope_labels())
+            .map(|(name, value)| (name.to_owned(), value.to_owned()))
+            .into_map()
     }
 }
 
@@ -690,7 +694,7 @@ impl NamedCounts for Occurrences {
     }
 
     fn into_other(self, labels: &Labels) -> (Labels, Occurrences) {
-        (labels.keys().map(|name| (name.clone(), OTHER.to_owned())).collect(), self)
+        (labels.keys().map(|name| (name.clone(), OTHER.to_owned())).into_map(), self)
     }
 }
 

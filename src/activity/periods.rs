@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::event::{DAY, MINUTE, Nanos};
+use crate::sorting::IntoMap as _;
 
 /// How long history is kept.
 pub const WEEK: Nanos = 7 * DAY;
@@ -25,5 +26,5 @@ pub fn expire<V>(windows: &mut BTreeMap<Nanos, V>, time: Nanos) {
 
 /// Moves all entries into the past, after the clock was set back.
 pub fn rewind<V>(windows: &mut BTreeMap<Nanos, V>, by: Nanos) {
-    *windows = std::mem::take(windows).into_iter().map(|(end, value)| (end - by, value)).collect();
+    *windows = std::mem::take(windows).into_iter().map(|(end, value)| (end - by, value)).into_map();
 }

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::net::otlp::to_hex;
+use crate::sorting::SharedSort as _;
 
 /// The members of a tool that its fingerprint covers.
 pub const DESCRIBING_MEMBERS: [&str; 5] =
@@ -41,7 +42,7 @@ pub fn canonicalize(value: &mut Value) {
             for (key, value) in members {
                 canonicalize(value);
                 if let ("required" | "enum", Value::Array(items)) = (key.as_str(), value) {
-                    items.sort_by_cached_key(Value::to_string);
+                    items.shared_sort_by_key(Value::to_string);
                 }
             }
         }

@@ -30,6 +30,7 @@ use crate::health::thresholds::NotAnswering;
 use crate::metrics::{CustomMetric, is_metric_name};
 use crate::net::web_config::WebConfig;
 use crate::platform::mcp::ProbeMode;
+use crate::sorting::SharedSort as _;
 use crate::wording::count;
 
 const MAX_RULES: usize = 1_000;
@@ -50,7 +51,8 @@ pub struct AlertsConfig {
     /// The deployments to monitor; all if empty.
     pub deployments: Vec<String>,
     pub(super) defaults: Toggle<DefaultRules>,
-    pub(crate) actions: Option<Actions>,
+    /// The repairs that the monitor may make.
+    pub actions: Option<Actions>,
     /// The container label that names a deployment's team.
     pub team_label: String,
     /// The label `host`, instead of the machine's name.
@@ -274,7 +276,7 @@ impl AlertsReader<'_> {
     ) -> AlertsConfig {
         let forwarders = ForwarderSettings::default().completed(self.variables);
         let mut config = AlertsConfig { forwarders, ..AlertsConfig::default() };
-        documents.sort_by_cached_key(|document| !document.is_notify_settings());
+        documents.shared_sort_by_key(|document| !document.is_notify_settings());
         let (mut rules, mut group_step, mut has_step) = (Vec::new(), config.step, false);
         let mut notifications = Vec::new();
         for document in &mut documents {

@@ -40,6 +40,7 @@ use crate::metrics::catalog::lookup;
 use crate::metrics::{MetricValue, MetricsSnapshot, Series};
 use crate::platform::group::{GroupStatus, ScaleTrigger, managed_groups};
 use crate::platform::status_collector::DeploymentStatus;
+use crate::sorting::IntoMap as _;
 use crate::telemetry::account::Fault;
 use crate::telemetry::read_counters::GapCause;
 
@@ -246,7 +247,7 @@ impl Evaluator {
                 || config.rules.iter().any(|rule| rule.key == *name)
         });
         let keys = config.rules.iter().filter_map(Rule::event_condition).map(|one| one.fingerprint);
-        state.events = keys.map(|key| (key, state.events.remove(&key).unwrap_or_default())).collect();
+        state.events = keys.map(|key| (key, state.events.remove(&key).unwrap_or_default())).into_map();
         let mut settings = config.health_settings();
         // Rules take the template and team of a removed deployment's series from its activity.
         settings.shown.removed = config.rules.iter().map(Rule::window).max().unwrap_or(0);
@@ -327,7 +328,7 @@ impl Evaluator {
                 self.scale_query_holds(group, self.scale_queries.get(text)?, seen.now)?,
             ))
         };
-        decisions.scale_queries = scaled_groups(seen).filter_map(holds).collect();
+        decisions.scale_queries = scaled_groups(seen).filter_map(holds).into_map();
         decisions
     }
 
@@ -338,7 +339,7 @@ impl Evaluator {
             self.scale_queries = texts
                 .into_iter()
                 .filter_map(|text| Some((text.clone(), scale_query::compile(text).ok()?)))
-                .collect();
+                .into_map();
             let queries = self.config.rules.iter().filter_map(Rule::query).chain(self.scale_queries.values());
             self.state.store.set_retention(retention(queries));
         }

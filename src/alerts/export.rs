@@ -10,6 +10,7 @@ use super::defaults::DefaultRule;
 use super::template::AnnotationTemplate;
 use crate::config::Interval;
 use crate::health::thresholds::{Blind, CoverageLost, CrashLoop, NotAnswering, Silent, Slower, ToolFailing};
+use crate::sorting::IntoMap as _;
 
 /// A Prometheus rule file.
 pub struct RuleExport {
@@ -53,7 +54,7 @@ fn duration(time: Duration) -> Option<String> {
 pub fn to_prometheus(config: &AlertsConfig, watchdog: bool) -> RuleExport {
     let (mut rules, mut notes) = (Vec::new(), Vec::new());
     let texts = |templates: &[(String, AnnotationTemplate)]| {
-        templates.iter().map(|(name, template)| (name.clone(), template.text().to_owned())).collect()
+        templates.iter().map(|(name, template)| (name.clone(), template.text().to_owned())).into_map()
     };
     for rule in &config.rules {
         let Some(query) = rule.query() else {
@@ -84,7 +85,7 @@ pub fn to_prometheus(config: &AlertsConfig, watchdog: bool) -> RuleExport {
         rules.push(ExportedRule { alert: "Watchdog".into(), expr: "vector(1)".into(), ..Default::default() });
     }
     let group = RuleGroup { name: "mcpp", interval: duration(config.step).unwrap_or_default(), rules };
-    let yaml = serde_saphyr::to_string(&BTreeMap::from([("groups", [group])]));
+    let yaml = serde_saphyr::to_string(&[("groups", [group])].into_map());
     RuleExport { yaml: yaml.expect("texts, lists and maps serialise"), notes }
 }
 
@@ -113,8 +114,8 @@ fn exported(severity: &str, expr: &str, wait: Duration, summary: &str) -> Export
     ExportedRule {
         expr: expr.to_owned(),
         pending_for: duration(wait),
-        labels: BTreeMap::from([("severity".to_owned(), severity.to_owned())]),
-        annotations: BTreeMap::from([("summary".to_owned(), summary.to_owned())]),
+        labels: [("severity".to_owned(), severity.to_owned())].into_map(),
+        annotations: [("summary".to_owned(), summary.to_owned())].into_map(),
         ..ExportedRule::default()
     }
 }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::alert::Labels;
 use crate::metrics::MetricLabel;
+use crate::sorting::IntoMap as _;
 
 /// Labels sorted by name. As in Prometheus, an empty value is the same as a missing label.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -60,7 +61,7 @@ impl From<Labels> for LabelSet {
 
 impl From<LabelSet> for Labels {
     fn from(set: LabelSet) -> Labels {
-        set.0.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect()
+        set.0.iter().map(|(name, value)| (name.to_string(), value.to_string())).into_map()
     }
 }
 

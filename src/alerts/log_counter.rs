@@ -17,6 +17,7 @@ use crate::config::{Diags, Settings};
 use crate::event::reducer::Reducer;
 use crate::event::{Batch, Field, NO_TIME, Nanos, Schema, Value, nanos};
 use crate::expr::EvalScratch;
+use crate::sorting::IntoMap as _;
 use crate::stages::aggregator::{Aggregator, EmittedEvent, Watermark};
 
 const VERSION: u32 = 1;
@@ -75,7 +76,7 @@ fn count_matches(
     }
     for (values, (count, last)) in groups {
         let labels = condition.by.iter().map(|by| by.label.clone()).zip(values);
-        let mut labels: Labels = labels.filter(|(_, value)| !value.is_empty()).collect();
+        let mut labels: Labels = labels.filter(|(_, value)| !value.is_empty()).into_map();
         // The rows of a window have one origin.
         if labels.contains_key("deployment") {
             for (name, value) in counted_deployment(batch, last.index).scope_labels() {

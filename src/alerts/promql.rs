@@ -25,6 +25,7 @@ pub(super) use syntax::words;
 use super::alert::Labels;
 use super::series_store::{Retention, SeriesStore, to_millis};
 use crate::event::{Nanos, ServerId};
+use crate::sorting::SharedSort as _;
 
 /// How far an instant selector looks for a sample: the default of Prometheus.
 const LOOK_BACK: Duration = Duration::from_secs(300);
@@ -68,7 +69,7 @@ impl Query {
         describe: &dyn Fn(&ServerId) -> Labels,
     ) -> Result<Vec<Sample>, EvalError> {
         let mut vector = eval::evaluate(self, store, to_millis(time), describe)?;
-        vector.sort_by(|a, b| a.0.cmp(&b.0));
+        vector.shared_sort_by(|a, b| a.0.cmp(&b.0));
         Ok(vector.into_iter().map(|(labels, value)| Sample { labels: labels.into(), value }).collect())
     }
 

@@ -4,6 +4,7 @@ use super::settings::{RuleGroup, RuleKind, RuleSettings};
 use crate::config::document::{Node, NodeValue};
 use crate::config::source_files::SourceFiles;
 use crate::config::{Diags, Settings};
+use crate::sorting::IntoMap as _;
 
 /// Reads other scalars as the text that Prometheus takes them for: `priority: 1`, `expr: 1`, `for: 0`.
 pub(super) fn quote_scalars(node: &mut Node, key: &str, files: &SourceFiles) {
@@ -61,7 +62,7 @@ impl RuleGroup {
                 condition: Some(if is_number { format!("vector({})", rule.expr) } else { rule.expr }),
                 pending_for: rule.pending_for,
                 keep_firing_for: rule.keep_firing_for,
-                labels: self.labels.clone().into_iter().chain(rule.labels).collect(),
+                labels: self.labels.clone().into_iter().chain(rule.labels).into_map(),
                 annotations: rule.annotations,
                 ..RuleSettings::default()
             };

@@ -18,6 +18,7 @@ use super::label_set::LabelSet;
 use crate::event::Nanos;
 use crate::metrics::text_format::format_bound;
 use crate::metrics::{MetricFamily, MetricType, MetricValue, MetricsSnapshot};
+use crate::sorting::IntoMap as _;
 
 const MAX_SERIES: usize = 200_000;
 
@@ -79,7 +80,7 @@ impl SeriesStore {
         let earlier =
             self.series(name).filter_map(|one| Some((one.labels.clone(), one.latest(time - 1, time)?)));
         let values = earlier.chain(samples.into_iter().map(|(labels, value)| (labels.into(), value)));
-        self.append_series(time, name, values.filter(|(_, value)| value.is_finite()).collect(), false);
+        self.append_series(time, name, values.filter(|(_, value)| value.is_finite()).into_map(), false);
     }
 
     /// The number of series, including stale ones that still have samples.
@@ -149,7 +150,7 @@ fn flatten(family: &MetricFamily, suffix: &str) -> BTreeMap<LabelSet, f64> {
             }
         }
     }
-    values.into_iter().filter(|(_, value)| value.is_finite()).collect()
+    values.into_iter().filter(|(_, value)| value.is_finite()).into_map()
 }
 
 /// The value of a series from a scrape on; `None` marks it stale.

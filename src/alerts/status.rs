@@ -12,6 +12,7 @@ use super::alert::Alert;
 use super::evaluator::EvaluatorState;
 use crate::checkpoint::data_dir;
 use crate::event::Nanos;
+use crate::sorting::SharedSort as _;
 use crate::telemetry::error_chain;
 
 const STATE: &str = "state.json.zst";
@@ -57,7 +58,7 @@ pub fn read_all(data_dir: &Path) -> Vec<Result<MonitorStatus, String>> {
     let entries = fs::read_dir(data_dir).into_iter().flatten().flatten();
     let mut dirs: Vec<_> =
         entries.map(|one| monitor_dir(data_dir, &one.file_name().to_string_lossy())).collect();
-    dirs.sort();
+    dirs.shared_sort();
     let statuses = dirs.iter().filter_map(|dir| {
         let running = data_dir::is_running(dir, LOCK);
         let Some(status) = read(&dir.join(STATUS)).map_err(|error| error.to_string()).transpose() else {

@@ -17,6 +17,7 @@ use gotmpl::parse::{DefineNode, ListNode, Node, Parser};
 use gotmpl::{Template, TemplateError as GoError, Value, tmap};
 
 use super::alert::Labels;
+use crate::sorting::IntoMap as _;
 
 /// Limit on a template, on its output, and on each label value that it reads.
 const MAX_BYTES: usize = 4096;
@@ -97,7 +98,7 @@ impl AnnotationTemplate {
 
     fn execute(&self, labels: &Labels, value: f64, out: &mut BoundedText) -> Result<(), GoError> {
         let bounded = |text: &str| Value::String(text[..text.floor_char_boundary(MAX_BYTES)].into());
-        let labels = labels.iter().map(|(name, text)| (name.as_str().into(), bounded(text))).collect();
+        let labels = labels.iter().map(|(name, text)| (name.as_str().into(), bounded(text))).into_map();
         let data = tmap! {
             "Labels" => Value::Map(Arc::new(labels)),
             "Value" => value,
@@ -109,7 +110,7 @@ impl AnnotationTemplate {
 
     /// Expands the template once, to find type errors. Other failures may be due to the example data.
     fn trial(&self) -> Result<(), String> {
-        let labels = self.label_uses.iter().map(|(name, _)| (name.clone(), "1".to_owned())).collect();
+        let labels = self.label_uses.iter().map(|(name, _)| (name.clone(), "1".to_owned())).into_map();
         let mut out = BoundedText::default();
         match self.execute(&labels, 1.0, &mut out) {
             Err(error @ (GoError::ArgCount { .. } | GoError::TypeMismatch { .. })) => Err(error.to_string()),

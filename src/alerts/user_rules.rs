@@ -10,6 +10,7 @@ use super::rule::{Condition, Rule};
 use super::series_store::SeriesStore;
 use crate::event::{Nanos, nanos};
 use crate::health::phrases::logs_command;
+use crate::sorting::IntoMap as _;
 use crate::text::human::time_span;
 use crate::wording::count;
 
@@ -60,7 +61,7 @@ impl RuleInput<'_> {
         query.eval_with(self.store, self.store_time, &|deployment| {
             let own = deployment.scope_labels().chain([("deployment", &*deployment.name)]);
             let mut labels =
-                (self.enrich)(&own.map(|(name, value)| (name.to_owned(), value.to_owned())).collect());
+                (self.enrich)(&own.map(|(name, value)| (name.to_owned(), value.to_owned())).into_map());
             labels
                 .retain(|name, _| !deployment.name.is_empty() && DEPLOYMENT_LABELS.contains(&name.as_str()));
             labels

@@ -10,6 +10,7 @@ use crate::activity::conversation::starts::{ProblemKind, Starts, describe_exit, 
 use crate::event::{Nanos, SECOND, SharedOrigin, Wrapping};
 use crate::lexer::client_entry::own_line;
 use crate::platform::desktop::DesktopClient;
+use crate::sorting::SharedSort as _;
 use crate::text::human::{clean, failure_reason};
 
 /// Lines of output that are kept per start.
@@ -209,7 +210,7 @@ impl ClientStarts {
     }
 
     fn sum_up(&mut self, starts: &mut Starts) {
-        self.failures.sort();
+        self.failures.shared_sort();
         for same in self.failures.chunk_by(|a, b| b.time.saturating_sub(a.time) <= SAME_EVENT) {
             let Some(failure) = same.iter().max_by_key(|one| one.output.len()) else { continue };
             let words = if failure.output.is_empty() { &failure.reason } else { &failure.output };

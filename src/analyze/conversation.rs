@@ -8,21 +8,22 @@ use crate::activity::conversation::starts::{Problem, ProblemKind};
 use crate::activity::tool_lists::{KnownLists, estimated_tokens};
 use crate::event::DAY;
 use crate::masking::mask_text;
+use crate::sorting::SharedSort as _;
 
 /// Adds them to a report that has its redeploys.
 pub(super) fn add_to(report: &mut Report, totals: &Totals) {
     let mut servers = Vec::from_iter(&totals.servers);
-    servers.sort_by_key(|server| &server.name);
+    servers.shared_sort_by_key(|server| &server.name);
     for server in servers {
         add_problems(report, server);
         add_counts(report, server);
         add_tools(report, server);
     }
-    report.start_problems.sort_by_key(|row| (row.is_over, Reverse(row.last)));
-    report.requests.sort_by_key(|row| Reverse((row.errors, row.requests)));
-    report.clients.sort_by_key(|row| Reverse((row.errors, row.calls)));
-    report.tool_lists.sort_by_key(|row| Reverse(row.bytes));
-    report.tool_changes.sort_by_key(|row| row.timestamp);
+    report.start_problems.shared_sort_by_key(|row| (row.is_over, Reverse(row.last)));
+    report.requests.shared_sort_by_key(|row| Reverse((row.errors, row.requests)));
+    report.clients.shared_sort_by_key(|row| Reverse((row.errors, row.calls)));
+    report.tool_lists.shared_sort_by_key(|row| Reverse(row.bytes));
+    report.tool_changes.shared_sort_by_key(|row| row.timestamp);
 }
 
 fn add_problems(report: &mut Report, server: &Server) {
@@ -69,7 +70,7 @@ fn add_tools(report: &mut Report, server: &Server) {
     report.tool_lists.extend(listings.latest().map(|list| {
         let mut unused =
             Vec::from_iter(list.0.iter().filter(|(name, _)| !server.tools.contains_key(name.as_bytes())));
-        unused.sort_by_key(|(_, tool)| Reverse(tool.size));
+        unused.shared_sort_by_key(|(_, tool)| Reverse(tool.size));
         ToolListRow {
             server: server.name.clone(),
             tools: list.0.len() as u64,

@@ -16,6 +16,7 @@ use crate::event::{DAY, HOUR, Level, Nanos};
 use crate::health::Thresholds;
 use crate::lexer::pattern;
 use crate::masking::mask_text;
+use crate::sorting::{IntoMap as _, SharedSort as _};
 use crate::text::human::clean;
 
 /// Records that are further than this from the others have a wrong time.
@@ -136,7 +137,7 @@ fn deployment_rows(totals: &Totals) -> Vec<DeploymentRow> {
             coverage: Coverage { calls: shows.calls, errors, duration: shows.durations },
         }));
     }
-    rows.sort_by(|a, b| (&a.server, &a.deployment).cmp(&(&b.server, &b.deployment)));
+    rows.shared_sort_by(|a, b| (&a.server, &a.deployment).cmp(&(&b.server, &b.deployment)));
     rows
 }
 
@@ -178,7 +179,7 @@ fn tool_rows(totals: &Totals) -> Vec<ToolRow> {
         }
     };
     let mut rows: Vec<ToolRow> = totals.tools().map(row).collect();
-    rows.sort_by(|a, b| {
+    rows.shared_sort_by(|a, b| {
         let badness =
             |row: &ToolRow| Reverse((row.errors.unwrap_or(0), row.p95_ms.map(f64::to_bits), row.calls));
         (badness(a), &a.server, &a.tool).cmp(&(badness(b), &b.server, &b.tool))
@@ -243,7 +244,7 @@ fn error_groups<'a>(totals: &'a Totals, patterns: &Patterns<'_>) -> Groups<'a> {
 /// Sorts groups that are in the order of their keys.
 fn by_count(groups: impl Iterator<Item = ErrorGroup>) -> Vec<ErrorGroup> {
     let mut groups = Vec::from_iter(groups);
-    groups.sort_by_key(|group| Reverse(group.count));
+    groups.shared_sort_by_key(|group| Reverse(group.count));
     groups
 }
 
@@ -255,7 +256,7 @@ fn slower_tools(totals: &Totals, earlier: &Totals) -> Vec<SlowerTool> {
         durations.percentile(95.0).filter(|_| durations.count() >= limits.calls).map(milliseconds)
     };
     let before: BTreeMap<_, _> =
-        earlier.tools().map(|(server, name, tool)| ((&earlier.servers[server].name, name), tool)).collect();
+        earlier.tools().map(|(server, name, tool)| ((&earlier.servers[server].name, name), tool)).into_map();
     let compare = |(server, name, tool): (usize, &[u8], &Tool)| {
         let server = &totals.servers[server].name;
         let (p95_ms, p95_ms_before) = (p95(tool)?, p95(before.get(&(server, name))?)?);
@@ -269,7 +270,7 @@ fn slower_tools(totals: &Totals, earlier: &Totals) -> Vec<SlowerTool> {
         })
     };
     let mut slower: Vec<SlowerTool> = totals.tools().filter_map(compare).collect();
-    slower.sort_by(|a, b| {
+    slower.shared_sort_by(|a, b| {
         let rise = |tool: &SlowerTool| tool.p95_ms - tool.p95_ms_before;
         rise(b).total_cmp(&rise(a)).then_with(|| (&a.server, &a.tool).cmp(&(&b.server, &b.tool)))
     });

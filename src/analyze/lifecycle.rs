@@ -9,6 +9,7 @@ use crate::event::{MINUTE, Nanos, SECOND, nanos};
 use crate::health::Thresholds;
 use crate::platform::group::is_balancer_name;
 use crate::platform::recent_events::is_crash;
+use crate::sorting::SharedSort as _;
 
 /// The cause of an exit after an OOM kill.
 const OUT_OF_MEMORY: &str = "out of memory";
@@ -24,7 +25,7 @@ pub(super) fn findings(totals: &mut Totals) -> (Vec<Exit>, Vec<CrashLoop>, Vec<C
     let (mut exits, mut loops, mut lives) = (Vec::new(), Vec::new(), Vec::new());
     for deployment in &mut totals.deployments {
         // Overlapping exports repeat events.
-        deployment.history.events.sort_unstable();
+        deployment.history.events.shared_sort();
         deployment.history.events.dedup();
     }
     for deployment in &totals.deployments {
@@ -38,13 +39,14 @@ pub(super) fn findings(totals: &mut Totals) -> (Vec<Exit>, Vec<CrashLoop>, Vec<C
         lives
             .extend(containers.filter_map(|(key, container)| Life::new(deployment, server, *key, container)));
     }
-    lives.sort_unstable();
+    lives.shared_sort();
     let mut changes: Vec<_> = lives.chunk_by(|a, b| a.server == b.server).flat_map(redeploys).collect();
-    exits.sort_by(|a, b| {
+    exits.shared_sort_by(|a, b| {
         (a.timestamp, &a.deployment, &a.server).cmp(&(b.timestamp, &b.deployment, &b.server))
     });
-    loops.sort_by(|a, b| (a.first, &a.deployment, &a.server).cmp(&(b.first, &b.deployment, &b.server)));
-    changes.sort_by_key(|change| change.timestamp);
+    loops
+        .shared_sort_by(|a, b| (a.first, &a.deployment, &a.server).cmp(&(b.first, &b.deployment, &b.server)));
+    changes.shared_sort_by_key(|change| change.timestamp);
     (exits, loops, changes)
 }
 

@@ -24,6 +24,7 @@ use crate::platform::EngineProduct;
 use crate::platform::deployment::Details;
 use crate::platform::replica::Workload;
 use crate::platform::resource_usage::{Throttling, memory_limit};
+use crate::sorting::SharedSort as _;
 use crate::text::human::{bytes, duration, percent};
 use crate::trends::sample::TrendSample;
 use crate::wording::count;
@@ -215,8 +216,8 @@ impl Observations {
             let text = "no recorded trends, so usage is one sample; `mcpp monitor` records them, and `mcpp run` with a `docker` or `kubernetes` source";
             report.unknown.push(text.to_owned());
         }
-        report.tools.sort_by_key(|row| std::cmp::Reverse(row.times[1]));
-        report.bottlenecks.sort_by_key(|found| !found.is_warning);
+        report.tools.shared_sort_by_key(|row| std::cmp::Reverse(row.times[1]));
+        report.bottlenecks.shared_sort_by_key(|found| !found.is_warning);
         report
     }
 

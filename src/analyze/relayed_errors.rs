@@ -9,6 +9,7 @@ use super::timeline::TimeSpan;
 use super::totals::{ErrorKey, ErrorKind, Server};
 use crate::activity::causes::cause_key;
 use crate::event::MINUTE;
+use crate::sorting::SharedSort as _;
 
 /// The own errors of one tool that are compared with the relay's texts.
 const MAX_COMPARED: usize = 64;
@@ -24,10 +25,10 @@ pub(super) fn remove_explained(server: &mut Server) {
         let own = kinds.iter().filter(|(_, kind)| kind.uncounted > 0);
         let mut own =
             Vec::from_iter(own.map(|(key, kind)| (kind.uncounted, cause_key(&key.mask), kind.span)));
-        own.sort_by(|a, b| (b.0, &b.1).cmp(&(a.0, &a.1)));
+        own.shared_sort_by(|a, b| (b.0, &b.1).cmp(&(a.0, &a.1)));
         own.truncate(MAX_COMPARED);
 
-        kinds.sort_by_key(|(key, kind)| (kind.is_bare, *key));
+        kinds.shared_sort_by_key(|(key, kind)| (kind.is_bare, *key));
         for (key, kind) in kinds.into_iter().filter(|(_, kind)| kind.relayed > 0) {
             let words = cause_key(&key.mask);
             let is_same =

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::report::{Comparison, DeploymentRow, ErrorGroup, Report, StartProblem, Timestamp, ToolRow};
 use crate::event::time_resolution::DefaultZone;
 use crate::event::{DAY, Nanos};
+use crate::sorting::SharedSort as _;
 use crate::text::csv::text_cell;
 use crate::text::human::table::{Colour, TableCell, plain, truncate_middle, wrap};
 use crate::text::human::{BARS, UNKNOWN, blank_controls, bytes, clean, duration, percent, time_span};
@@ -209,7 +210,7 @@ fn comparison(compare: &Comparison, clock: Clock, top: usize) -> Section {
         kinds.iter_mut().flat_map(|rows| rows.split_off(top.div_ceil(3).min(rows.len()))).collect();
     let mut rows = [kinds.concat(), rest].concat();
     let shown = top.min(rows.len());
-    rows[..shown].sort_by_key(|row| ["NEW", "SLOW", "GONE"].iter().position(|kind| *kind == row[0]));
+    rows[..shown].shared_sort_by_key(|row| ["NEW", "SLOW", "GONE"].iter().position(|kind| *kind == row[0]));
     let remark = match compare.records {
         0 => ": no records to compare with",
         _ if rows.is_empty() => ": nothing is new, slower or gone",
@@ -289,7 +290,7 @@ fn relay_sections(report: &Report) -> [Section; 6] {
         vec![subject(&row.server, None), grouped(row.tools), bytes(row.bytes), grouped(row.tokens), unused]
     });
     let mut sized = Vec::from_iter(report.tools.iter().filter_map(|tool| Some((tool, tool.results?))));
-    sized.sort_by_key(|(_, cost)| std::cmp::Reverse(cost.tokens));
+    sized.shared_sort_by_key(|(_, cost)| std::cmp::Reverse(cost.tokens));
     let results = sized.into_iter().map(|(tool, cost)| {
         let name = subject(&tool.server, Some(tool.tool.as_deref().unwrap_or("(not named)")));
         vec![
@@ -343,7 +344,7 @@ fn sections(report: &Report, top: usize) -> Vec<Section> {
     }
     let mut alike = Vec::from_iter(alike);
     // Failures come first, because one-call containers exit all the time.
-    alike.sort_by_key(|((_, code, _), times)| (*code == Some(0), times[0]));
+    alike.shared_sort_by_key(|((_, code, _), times)| (*code == Some(0), times[0]));
     let exits = alike.into_iter().map(|((deployment, code, cause), times)| {
         let when = clock.range(times.first().copied(), times.last().copied());
         let code = code.map_or(UNKNOWN.to_owned(), |code| code.to_string());

@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use crate::sorting::SharedSort as _;
+
 /// Returns the given data directory, or the default one.
 pub fn data_dir(named: Option<&Path>) -> Option<PathBuf> {
     let default = || default_data_dir(|name| std::env::var_os(name).map(PathBuf::from));
@@ -16,7 +18,7 @@ pub fn pipeline_dirs(dir: &Path) -> Vec<(Option<String>, PathBuf)> {
         .filter(|path| path.is_dir())
         .map(|path| (path.file_name().map(|name| name.to_string_lossy().into_owned()), path))
         .collect();
-    all.sort();
+    all.shared_sort();
     all.insert(0, (None, dir.to_owned()));
     all
 }

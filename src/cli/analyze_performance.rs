@@ -1,6 +1,5 @@
 //! `mcpp analyze-performance`: shows a deployment's slow tools and tight limits, with the evidence and a remedy.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -23,6 +22,7 @@ use crate::platform::Deployment;
 use crate::platform::deployment::log_target;
 use crate::platform::status_collector::StatusCollector;
 use crate::reading::{LogRequest, backend_source};
+use crate::sorting::IntoMap as _;
 use crate::telemetry::error_chain;
 use crate::text::human::table::{TableCell, framed, pairs, wrap};
 use crate::text::human::{self, blank_controls};
@@ -133,7 +133,7 @@ fn read_trends(dir: &Path, chosen: &[Deployment], from: Nanos, to: Nanos) -> Vec
     let own = all
         .filter_map(|(_, row)| row)
         .filter(|row| chosen.iter().any(|one| one.scoped_name() == row.deployment));
-    BTreeMap::from_iter(own.map(|row| ((row.time, row.deployment.clone()), row))).into_values().collect()
+    own.map(|row| ((row.time, row.deployment.clone()), row)).into_map().into_values().collect()
 }
 
 fn to_output(seen: &Observations, report: &PerformanceReport) -> impl serde::Serialize {

@@ -17,6 +17,7 @@ use crate::benchmark::{self, CallResults, Load, Measurements, ToolCall};
 use crate::config::suggest;
 use crate::event::{Nanos, nanos};
 use crate::health::phrases::argument;
+use crate::net::tasks;
 use crate::platform::mcp::ToolInfo;
 use crate::platform::status_collector::StatusCollector;
 use crate::text::human::table::{TableCell, framed, pairs, wrap};
@@ -90,7 +91,7 @@ pub fn run(args: &BenchmarkArgs) -> CommandResult {
     let named = args.named_calls()?;
     let (stop, mut stopped) = watch::channel(false);
     let caught = signals::listen(stop, INTERRUPTED)?;
-    engine_flags::runtime()?.block_on(async {
+    tasks::block_on(&engine_flags::runtime()?, async {
         let find = async {
             let mut server = args.server.find(&args.engine, args.timeout).await?;
             if let Some((client, one)) = &mut server.container {

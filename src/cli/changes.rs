@@ -17,6 +17,7 @@ use crate::deploy::readiness::Launched;
 use crate::deploy::secrets::{self, mask, mask_value};
 use crate::deploy::spec::{ContainerSpec, Readiness};
 use crate::deploy::{DeployError, Deployer, Intent, Reporter};
+use crate::net::tasks;
 use crate::text::human::bytes;
 use crate::text::human::table::pairs;
 use crate::wording::grouped;
@@ -61,7 +62,7 @@ pub(super) fn run(
     command: impl AsyncFnOnce(&Deployer) -> Result<(String, u8), CommandError>,
 ) -> CommandResult {
     let (runtime, terminal) = (engine_flags::runtime()?, Arc::new(Terminal::default()));
-    let result = runtime.block_on(async {
+    let result = tasks::block_on(&runtime, async {
         let client = engine.connect().await?;
         let host = Host::current(client.address().is_local()).map_err(|why| fail(&why))?;
         let (sender, stop) = watch::channel(false);

@@ -22,6 +22,7 @@ use super::{
 use crate::alerts::config::AlertsConfig;
 use crate::fleet::snapshot::live::LiveFleet;
 use crate::fleet::snapshot::scope::{EngineScope, FleetScope};
+use crate::net::tasks;
 use crate::plan::web::SharedStages;
 use crate::platform::mcp::ProbeMode;
 use crate::platform::select::Selection;
@@ -114,7 +115,7 @@ pub fn run(args: &DashboardArgs) -> CommandResult {
     if args.web.is_set() {
         let web = args.web.to_config(config.web.take(), args.read_only)?;
         if !names_files {
-            match engine_flags::runtime()?.block_on(to_scope(args, &config)) {
+            match tasks::block_on(&engine_flags::runtime()?, to_scope(args, &config)) {
                 Ok(scope) => return super::web::serve(web, scope, PageHost::Command),
                 // A word such as `logs` is a folder only if it is no deployment.
                 Err(_)
@@ -144,7 +145,7 @@ pub fn run(args: &DashboardArgs) -> CommandResult {
         ));
     }
     let runtime = engine_flags::runtime()?;
-    let ended = runtime.block_on(async {
+    let ended = tasks::block_on(&runtime, async {
         let live = LiveFleet::start(to_scope(args, &config).await?, |_| None)?;
         match Dashboard::new(live, args.read_only, args.sort).show(has_colour(args.color)).await {
             Ok(Ending::Quit) => Ok(DONE),

@@ -17,6 +17,7 @@ use super::{CommandError, FAILED, fail};
 use crate::platform::probe::Prober;
 use crate::platform::select::{ResolvedSelection, Selection};
 use crate::platform::{Deployment, SharedBackend};
+use crate::sorting::SharedSort as _;
 use crate::text::human::READABLE_ALIASES;
 use engines::{ListedEngine, all_containers};
 use selection::SelectionFlags;
@@ -72,7 +73,7 @@ pub(super) async fn resolve_on(
 /// Returns the deployments that match the selection, sorted by name.
 pub(super) fn filter_selected(all: Vec<Deployment>, selection: &ResolvedSelection) -> Vec<Deployment> {
     let mut chosen: Vec<Deployment> = all.into_iter().filter(|one| selection.matches(one)).collect();
-    chosen.sort_by(|a, b| (&a.name, a.namespace()).cmp(&(&b.name, b.namespace())));
+    chosen.shared_sort_by(|a, b| (&a.name, a.namespace()).cmp(&(&b.name, b.namespace())));
     chosen
 }
 

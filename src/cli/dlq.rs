@@ -14,6 +14,7 @@ use crate::engine::RecordFilter;
 use crate::engine::dlq_replay::{Replay, ReplayCounts, ReplayError, matches_filter};
 use crate::output::dead_letter::files::{self, StoredLetter};
 use crate::plan::{CheckOptions, Plan};
+use crate::sorting::SharedSort as _;
 use crate::telemetry::error_chain;
 use crate::text::human::READABLE_ALIASES;
 
@@ -172,7 +173,7 @@ fn list(args: &DlqListArgs) -> CommandResult {
             dir.path.display()
         );
         let mut reasons: Vec<_> = summary.reasons.iter().collect();
-        reasons.sort_by_key(|(_, count)| std::cmp::Reverse(**count));
+        reasons.shared_sort_by_key(|(_, count)| std::cmp::Reverse(**count));
         for (reason, count) in reasons.iter().take(5) {
             out += &format!("  {count:>7}  {}\n", one_line(reason));
         }

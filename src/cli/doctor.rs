@@ -13,16 +13,17 @@ use super::inputs::{InputFlags, InputReader, one_host};
 use super::terminal::{ColorFlag, has_colour};
 use super::{CommandError, CommandResult, DONE, INTERRUPTED, fail, print, print_notice};
 use crate::coverage::{Diagnosis, Evidence, Installation, SIGNALS, SignalCoverage, diagnose, rules};
+use crate::engine_watch::ProbeSettings;
 use crate::event::time_resolution::DefaultZone;
 use crate::event::{Nanos, SECOND, time, unix_now};
 use crate::fleet::client_access::{self, ClientAccess};
 use crate::fleet::evidence::{EvidenceSink, installation, installation_for, relay_of};
-use crate::fleet::watch::ProbeSettings;
 use crate::platform::deployment::ContainerState;
 use crate::platform::select::Selection;
 use crate::platform::{Deployment, SharedBackend, mcp_detection, self_container};
 use crate::reading::Period;
 use crate::reading::arguments::{Arguments, Subject};
+use crate::sorting::SharedSort as _;
 use crate::text::human;
 use crate::text::human::table::Colour;
 use crate::text::json_yaml::{Members, object, to_json};
@@ -138,7 +139,7 @@ fn diagnose_recordings(
     if found.is_empty() {
         found.push((name.into(), Evidence::default()));
     }
-    found.sort_by(|a, b| a.0.cmp(&b.0));
+    found.shared_sort_by(|a, b| a.0.cmp(&b.0));
     let installation = installation(false);
     let report = |(name, evidence): (Box<str>, Evidence)| {
         let deployment = Deployment { name: name.into(), ..Deployment::default() };
@@ -201,7 +202,7 @@ async fn diagnose_deployments(
         .collect();
     chosen.retain(|one| !one.is_balancer() || groups.iter().all(|group| one.group() != Some(group)));
     // One pod represents its workload: a ready one, and of those the newest.
-    chosen.sort_by_cached_key(|one| {
+    chosen.shared_sort_by_key(|one| {
         let rank = one.replica.as_ref().map(|own| (!own.is_ready, std::cmp::Reverse(one.created)));
         (one.name.clone(), one.scoped_name(), rank)
     });

@@ -6,6 +6,7 @@ use clap::{Args, ValueEnum};
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
+use crate::net::tasks;
 use crate::platform::discovery::{self, ClusterChoice, EngineChoice, Environment};
 use crate::platform::{Client, EngineProduct, SharedBackend, backend};
 
@@ -168,7 +169,7 @@ pub(super) fn block_on(command: impl Future<Output = CommandResult>) -> CommandR
     let runtime = runtime()?;
     let (stop, mut stopped) = watch::channel(false);
     let caught = signals::listen(stop, INTERRUPTED)?;
-    runtime.block_on(async {
+    tasks::block_on(&runtime, async {
         tokio::select! {
             ended = command => ended,
             // An error means that the listener was dropped, which happens only at process exit.

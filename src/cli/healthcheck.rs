@@ -1,5 +1,6 @@
 //! `mcpp healthcheck`: queries the health of a running mcpp, for images without curl.
 
+use crate::net::tasks;
 use crate::telemetry::error_chain;
 use std::time::Duration;
 
@@ -34,7 +35,7 @@ pub fn run(args: &HealthcheckArgs) -> CommandResult {
     // A listener on all addresses may have only IPv4.
     let url = format!("http://{}/{path}", args.api.replace("[::]", "127.0.0.1"));
     let runtime = engine_flags::runtime()?;
-    let result = runtime.block_on(async {
+    let result = tasks::block_on(&runtime, async {
         let client = crate::config::http_defaults::plain_client(TIMEOUT)?;
         let response = client.get(&url).send().await?;
         let status = response.status();

@@ -14,6 +14,7 @@ use super::{CommandError, CommandResult, DONE, deployments, fail, print, print_n
 use crate::deploy::host::Host;
 use crate::deploy::lifecycle::{Chosen, StopOptions};
 use crate::deploy::{Deployer, Intent};
+use crate::net::tasks;
 use crate::platform::Client;
 use crate::platform::select::Selection;
 use crate::text::human::blank_controls;
@@ -112,7 +113,7 @@ impl TargetFlags {
 /// Stops the deployments, and prints a line for each.
 pub fn stop(args: &StopArgs) -> CommandResult {
     // Signals keep their default action: the engine completes a stop that has begun.
-    engine_flags::runtime()?.block_on(async {
+    tasks::block_on(&engine_flags::runtime()?, async {
         let options = StopOptions { timeout: args.timeout, removes: args.remove };
         let mut deployer =
             Deployer::for_groups(args.engine.connect().await?, Arc::new(Terminal::default()), false);

@@ -1,5 +1,6 @@
 //! `mcpp` without arguments: a one-screen overview with suggested commands.
 
+use crate::net::tasks;
 use crate::platform::deployment::ContainerState;
 use crate::platform::discovery::{self, EngineChoice, Environment, FailedCandidate, NotFound};
 use crate::platform::select::is_mcp;
@@ -12,7 +13,7 @@ use super::{CommandResult, engine_flags, print};
 pub fn run() -> CommandResult {
     let environment = Environment::current();
     let runtime = engine_flags::runtime()?;
-    let found = runtime.block_on(async {
+    let found = tasks::block_on(&runtime, async {
         let client = discovery::find(&EngineChoice::default(), &environment).await?;
         let deployments = match client.containers(false).await {
             Ok(all) => count(&all, &mcp_detection::classify(&all, |_| Some(&client)).await),

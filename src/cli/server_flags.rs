@@ -16,6 +16,7 @@ use crate::platform::deployment::{ContainerState, has_several_namespaces};
 use crate::platform::mcp::{self, McpError, ToolListing};
 use crate::platform::probe::{LABEL, ProbeError, Prober};
 use crate::platform::{Deployment, SharedBackend};
+use crate::sorting::SharedSort as _;
 use crate::text::human::blank_controls;
 
 /// The id of `--header`, whose variable is not that of `logs --to`.
@@ -123,8 +124,9 @@ impl ServerFlags {
         }
         let mut running: Vec<_> = chosen.iter().filter(|one| one.state == ContainerState::Running).collect();
         // A group's clients use its balancer, and a workload's its ready pods.
-        running
-            .sort_by_key(|one| (!one.is_balancer(), one.replica.as_ref().is_some_and(|own| !own.is_ready)));
+        running.shared_sort_by_key(|one| {
+            (!one.is_balancer(), one.replica.as_ref().is_some_and(|own| !own.is_ready))
+        });
         let first = running.first().copied().or(chosen.first());
         let mut one = first.ok_or_else(|| fail(&format!("'{name}' is mcpp itself")))?;
         let prober = Prober::new(&backend, timeout).map_err(|error| fail(&error.to_string()))?;

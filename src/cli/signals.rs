@@ -1,6 +1,7 @@
 //! Handles Ctrl-C and SIGTERM: the first signal drains, the second exits immediately.
 
 use super::{CommandError, fail};
+use crate::net::tasks;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::mpsc::Sender;
@@ -44,7 +45,7 @@ pub(super) fn forward(sender: Sender<RunSignal>, forced_exit_code: u8) -> Result
     std::thread::Builder::new()
         .name("hangups".to_owned())
         .spawn(move || {
-            runtime.block_on(async move {
+            tasks::block_on(&runtime, async move {
                 let mut hangup = match signal(SignalKind::hangup()) {
                     Ok(hangup) => hangup,
                     Err(error) => return drop(ready.send(Err(error))),
@@ -77,7 +78,7 @@ pub(super) fn listen(stop: watch::Sender<bool>, forced_exit_code: u8) -> Result<
     std::thread::Builder::new()
         .name("signals".to_owned())
         .spawn(move || {
-            runtime.block_on(async move {
+            tasks::block_on(&runtime, async move {
                 let (interrupt, terminate) =
                     (signal(SignalKind::interrupt()), signal(SignalKind::terminate()));
                 let (mut interrupt, mut terminate) = match (interrupt, terminate) {
@@ -114,7 +115,7 @@ pub(super) fn stop_at_hangup(stop: watch::Sender<bool>) -> Result<(), CommandErr
         return Ok(());
     }
     let mut hangup = signal(SignalKind::hangup()).map_err(cannot_listen)?;
-    tokio::spawn(async move {
+    tasks::spawn(async move {
         hangup.recv().await;
         stop.send_replace(true);
     });

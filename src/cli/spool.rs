@@ -7,6 +7,7 @@ use serde_json::json;
 
 use crate::event::Nanos;
 use crate::output::delivery::spool::{Spool, SpoolInfo};
+use crate::sorting::SharedSort as _;
 use crate::telemetry::error_chain;
 
 use super::locations::pipeline_dirs;
@@ -71,7 +72,7 @@ fn sink_dirs(spool: &std::path::Path) -> Vec<PathBuf> {
         let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
         let mut folders: Vec<PathBuf> =
             entries.map(|entry| entry.path()).filter(|path| path.is_dir()).collect();
-        folders.sort();
+        folders.shared_sort();
         folders
     };
     subdirs(spool).iter().flat_map(|pipeline| subdirs(pipeline)).collect()

@@ -18,9 +18,9 @@ use super::deployments::{self, humanize};
 use super::terminal::{ColorFlag, has_colour, terminal_width};
 use super::{CommandError, CommandResult, DONE, engine_flags, fail, print_notice};
 use crate::config::units::Interval;
+use crate::engine_watch::{EngineWatch, ProbeSettings, WatchSettings};
 use crate::event::nanos;
 use crate::fleet::health_tracker::{CallVisibility, HealthTracker};
-use crate::fleet::watch::{EngineWatch, ProbeSettings, WatchSettings};
 use crate::health::status_text::{
     clients, group, open_sessions, pods, recent_calls, to_facts, tools, traffic,
 };
@@ -29,6 +29,7 @@ use crate::health::{DeploymentHealth, HealthLevel, Rule, Severity, Thresholds};
 use crate::platform::deployment::has_several_namespaces;
 use crate::platform::select::ResolvedSelection;
 use crate::platform::status_collector::StatusCollector;
+use crate::sorting::SharedSort as _;
 use crate::text::human;
 use crate::text::human::READABLE_ALIASES;
 use crate::text::human::table::{Colour, TableCell, framed, pairs, wrap};
@@ -392,7 +393,7 @@ impl<'a> StatusView<'a> {
         let detail = DetailLevel { health_only: args.health_only, detailed: args.detailed };
         let mut statuses: Vec<_> = each_status(&self.collected).map(|(one, _)| one.clone()).collect();
         if worst_first {
-            statuses.sort_by_key(|one| std::cmp::Reverse(one.health.level()));
+            statuses.shared_sort_by_key(|one| std::cmp::Reverse(one.health.level()));
         }
         let one =
             each_status(&self.collected).next().filter(|_| statuses.len() == 1 && args.names.len() == 1);

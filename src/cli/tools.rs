@@ -2,7 +2,6 @@
 
 mod saved;
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use serde_json::Value;
 
 use crate::activity::tool_lists::estimated_tokens;
 use crate::platform::mcp::ToolInfo;
+use crate::sorting::IntoMap as _;
 use crate::text::human;
 use crate::text::human::table::{TableCell, framed, wrap};
 use crate::text::json_yaml::{decimal, object, to_json, verbatim};
@@ -89,7 +89,7 @@ async fn list_tools(args: &ToolsArgs) -> CommandResult {
 
 fn to_output(FoundServer { name, url, offer, .. }: &FoundServer, size: u64) -> impl serde::Serialize {
     let tools = offer.tools.iter().map(|tool| {
-        let extra = BTreeMap::from_iter(tool.extra.iter().map(|(key, value)| (key, verbatim(value.get()))));
+        let extra = tool.extra.iter().map(|(key, value)| (key, verbatim(value.get()))).into_map();
         object! { name: &tool.name, description: &tool.description, #[serde(flatten)] extra: extra }
     });
     object! {

@@ -13,6 +13,7 @@ use crate::config::units::parse_listen;
 use crate::config::web::Permission;
 use crate::fleet::snapshot::scope::FleetScope;
 use crate::net::http_server::stopped;
+use crate::net::tasks;
 use crate::net::web_config::WebConfig;
 use crate::plan::Plan;
 use crate::telemetry::Progress;
@@ -75,7 +76,7 @@ pub(super) fn serve(config: WebConfig, scope: FleetScope, host: PageHost) -> Com
     let (stop, mut shutdown) = watch::channel(false);
     signals::listen(stop, FAILED)?;
     let _server = start(config, scope, host)?;
-    engine_flags::runtime()?.block_on(stopped(&mut shutdown));
+    tasks::block_on(&engine_flags::runtime()?, stopped(&mut shutdown));
     Ok(DONE)
 }
 

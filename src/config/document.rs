@@ -18,6 +18,7 @@ use saphyr_parser::{Event, Parser, ScalarStyle};
 use super::Diags;
 use super::source_map::{self, Style};
 use super::variables::SettingValues;
+use crate::sorting::IntoMap as _;
 use anchors::{Anchors, MERGE_KEY};
 
 /// Maximum nesting of lists and maps; over ten times what a pipeline needs.
@@ -85,7 +86,7 @@ impl Node {
             NodeValue::Text { text, .. } => text.clone().into(),
             NodeValue::List(items) => items.iter().map(Node::to_json).collect(),
             NodeValue::Map(entries) => {
-                Value::Object(entries.iter().map(|(k, _, v)| (k.clone(), v.to_json())).collect())
+                Value::Object(entries.iter().map(|(k, _, v)| (k.clone(), v.to_json())).into_members())
             }
         }
     }

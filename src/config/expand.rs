@@ -13,6 +13,7 @@ use std::path::Path;
 use super::document::{Node, NodeValue};
 use super::variables::{self, SettingValues, WrittenText};
 use super::{Diags, secret_masking};
+use crate::sorting::SharedSort as _;
 
 mod address;
 
@@ -218,7 +219,7 @@ impl Expander<'_> {
             }
         }
         // Longest first, so that a value that contains another is fully masked.
-        self.secrets.values.sort_by_key(|(value, _)| std::cmp::Reverse(value.len()));
+        self.secrets.values.shared_sort_by_key(|(value, _)| std::cmp::Reverse(value.len()));
     }
 
     /// `depth` is the number of defaults that enclose the text.

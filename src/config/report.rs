@@ -15,6 +15,7 @@ use super::diagnostic::{Finding, Severity};
 use super::expand::Secrets;
 use super::secret_masking::mask_source;
 use super::source_files::{SourceFile, SourceFiles};
+use crate::sorting::SharedSort as _;
 
 /// Report width if the output is not a terminal.
 const WIDTH: usize = 100;
@@ -58,7 +59,7 @@ impl Report {
                 findings.push(finding);
             }
         }
-        findings.sort_by_key(|finding| finding.range.start);
+        findings.shared_sort_by_key(|finding| finding.range.start);
         Report { files, findings, secrets }
     }
 

@@ -5,6 +5,8 @@ use std::sync::{LazyLock, PoisonError, RwLock};
 
 use regex::{Captures, Regex};
 
+use crate::sorting::SharedSort as _;
+
 /// Minimum length for substring masking. Shorter values occur in ordinary text.
 const MIN_LEN: usize = 8;
 
@@ -41,7 +43,7 @@ pub fn add(value: &str, is_secret: bool) {
         }
     }
     // Longest first: one value may contain another.
-    values.sort_by_key(|value| std::cmp::Reverse(value.len()));
+    values.shared_sort_by_key(|value| std::cmp::Reverse(value.len()));
 }
 
 /// Stops masking a value that has been replaced.

@@ -4,6 +4,10 @@
 ///
 /// Ignores case, `_`, `-` and `.`. Up to a third of the remaining letters may differ.
 pub fn near_miss<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+    nearest(word, &mut candidates.into_iter())
+}
+
+fn nearest<'a>(word: &str, candidates: &mut dyn Iterator<Item = &'a str>) -> Option<&'a str> {
     let normalise = |s: &str| -> String {
         s.chars().filter(|c| !matches!(c, '_' | '-' | '.')).flat_map(char::to_lowercase).collect()
     };
@@ -25,11 +29,15 @@ pub fn near_miss<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) 
 }
 
 /// Help for an unknown word: the closest candidate, else the list of all candidates.
-pub fn help<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str> + Clone) -> Option<String> {
-    if let Some(near) = near_miss(word, candidates.clone()) {
+pub fn help<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<String> {
+    help_among(word, &mut candidates.into_iter())
+}
+
+fn help_among(word: &str, candidates: &mut dyn Iterator<Item = &str>) -> Option<String> {
+    let all: Vec<&str> = candidates.collect();
+    if let Some(near) = near_miss(word, all.iter().copied()) {
         return Some(format!("did you mean `{near}`?"));
     }
-    let all: Vec<&str> = candidates.into_iter().collect();
     (!all.is_empty()).then(|| format!("expected one of: {}", all.join(", ")))
 }
 

@@ -12,6 +12,7 @@ use crate::masking::mask_text;
 use crate::platform::deployment::{Deployment, Details, Port};
 use crate::platform::desktop::ServerEntry;
 use crate::platform::probe;
+use crate::sorting::SharedSort as _;
 use crate::stages::extract::program_catalog::{Fix, PasteTarget};
 
 use super::evidence::Evidence;
@@ -88,7 +89,9 @@ impl Installation {
         let mut steps = match self.mounted_kind {
             MountedKind::Static | MountedKind::Bundle => String::new(),
             MountedKind::MissingStatic => {
-                format!("; first copy the mcpp of a Linux package to {path}, because only that one runs in any image")
+                format!(
+                    "; first copy the mcpp of a Linux package to {path}, because only that one runs in any image"
+                )
             }
             MountedKind::MissingBundle => format!("; first run `mcpp bundle`, which writes {path}"),
         };
@@ -401,17 +404,17 @@ impl ContainerChange<'_> {
     fn dockerfile(&self) -> Fix {
         let relay = self.relay();
         let (entry_point, arguments) = self.command.split_at(self.details.entry_point.0.len());
-        let words = [self.installation.entry_point()].into_iter().chain(relay.iter().chain(entry_point).map(String::as_str));
+        let words = [self.installation.entry_point()]
+            .into_iter()
+            .chain(relay.iter().chain(entry_point).map(String::as_str));
         let mut snippet = format!("COPY mcpp {MOUNT}\nENTRYPOINT {}", json_list(words));
         // ENTRYPOINT drops an inherited CMD. Arguments with secrets belong to the container, not to its image.
         let is_secret = arguments != self.details.arguments.0.as_slice();
         if !arguments.is_empty() && !is_secret {
             snippet += &format!("\nCMD {}", json_list(arguments.iter().map(String::as_str)));
         }
-        let mut description = format!(
-            "append these lines, with a copy of {} as `mcpp` beside it",
-            self.installation.mounted
-        );
+        let mut description =
+            format!("append these lines, with a copy of {} as `mcpp` beside it", self.installation.mounted);
         let moved = self.moved_mappings();
         if !moved.is_empty() {
             description += &format!(", and publish {} instead", moved.join(" and "));
@@ -432,7 +435,8 @@ impl ContainerChange<'_> {
         let docker =
             ["docker", "run", "-d", "--name", &name, "--network", self.named_network()?, "-v", &volume];
         // With the label, `status` and `monitor` report the proxy's own exit.
-        let image = ["--label", "mcpp.collect=true", "--entrypoint", self.installation.entry_point(), self.image()];
+        let image =
+            ["--label", "mcpp.collect=true", "--entrypoint", self.installation.entry_point(), self.image()];
         let proxy = ["proxy", "--as", server, "--listen", &listen, "--upstream", &upstream];
         let description = format!(
             "leave the server as it is, start a proxy container, and point clients to {name}:{port}{OAUTH}{}{}",
@@ -458,7 +462,7 @@ fn distinct_ports(deployment: &Deployment, details: &Details) -> Vec<Port> {
             ports.push(port);
         }
     }
-    ports.sort_by_key(|port| (port.published.is_none(), port.container_port));
+    ports.shared_sort_by_key(|port| (port.published.is_none(), port.container_port));
     ports
 }
 

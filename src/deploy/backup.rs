@@ -29,6 +29,7 @@ use crate::lexer::percent::percent_encode;
 use crate::platform::Deployment;
 use crate::platform::mcp::ProbeMode;
 use crate::platform::probe::Prober;
+use crate::sorting::SharedSort as _;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -269,7 +270,7 @@ impl Deployer {
         let groups: BTreeSet<&str> = chosen.iter().filter_map(Deployment::group).collect();
         let mut all = self.client.containers(false).await?;
         all.retain(|one| one.group().is_some_and(|group| groups.contains(group)));
-        all.sort_by_key(|one| (one.group().map(str::to_owned), !one.is_balancer(), one.name.clone()));
+        all.shared_sort_by_key(|one| (one.group().map(str::to_owned), !one.is_balancer(), one.name.clone()));
         // Compose has written the files of its groups' balancers, and creates them again.
         for group in
             all.iter().filter(|one| one.is_balancer() && one.project.is_some()).filter_map(Deployment::group)

@@ -7,6 +7,7 @@ use serde_json::Value;
 
 use super::spec::texts;
 use super::template::{Property, Template};
+use crate::sorting::IntoMap as _;
 
 const LOCATION: &str = "file:///config_schema";
 
@@ -39,7 +40,7 @@ pub(super) fn validate(template: &Template, variables: &BTreeMap<String, String>
         let value = variables.get(&name).or_else(|| variables.get(&name.to_uppercase()))?;
         template.properties().all(|(declared, _)| declared != name).then(|| (name, value.as_str().into()))
     });
-    let instance = Value::Object(values.chain(undeclared).collect());
+    let instance = Value::Object(values.chain(undeclared).into_members());
     let Err(error) = schemas.validate(&instance, schema) else { return Vec::new() };
     describe(&error)
         .into_iter()

@@ -14,6 +14,7 @@ use crate::config::diagnostic::Severity;
 use crate::config::document::{Node, NodeValue};
 use crate::config::source_files::read_text;
 use crate::config::{Diags, document, suggest};
+use crate::sorting::IntoMap as _;
 
 /// Keys that stand for one of the platform's variables.
 const RESERVED: [&str; 5] = ["transport", "log_level", "read_only_mode", "port", "host"];
@@ -138,14 +139,14 @@ impl Configuration {
         let defaults =
             template.properties().filter_map(|(name, one)| Some((one.variable(name), default_text(one)?)));
         let [defaults, own] =
-            [fixed.chain(defaults).collect(), std::mem::take(&mut all.variables)].map(rename_reserved);
+            [fixed.chain(defaults).into_map(), std::mem::take(&mut all.variables)].map(rename_reserved);
         // The mounts and arguments of an inherited value are carried over by themselves.
         let is_inherited =
             |variable: &String| values.inherited.contains_key(variable) && !own.contains_key(variable);
         let with_paths =
             Vec::from_iter(template.properties().filter(|(name, one)| !is_inherited(&one.variable(name))));
         all.given = own.keys().cloned().collect();
-        all.variables = defaults.into_iter().chain(values.inherited.clone()).chain(own).collect();
+        all.variables = defaults.into_iter().chain(values.inherited.clone()).chain(own).into_map();
         all.find_secrets(template);
         all.problems.extend(config_schema::validate(template, &all.variables));
         with_paths.into_iter().for_each(|(name, property)| all.take_paths(name, property, &to_absolute));

@@ -11,6 +11,7 @@ use super::spec::{DEFAULT_BRIDGE, MountSource, NAMESPACE_MODES, PortSpec, elemen
 use crate::platform::deployment::ContainerState;
 use crate::platform::group::{GROUP, SLOT};
 use crate::platform::{Client, ClientError, Deployment, EngineProduct};
+use crate::sorting::IntoMap as _;
 
 /// The number of containers that are inspected at once.
 const CONCURRENCY: usize = 8;
@@ -200,7 +201,7 @@ impl ExistingContainer {
                 .iter()
                 .filter(|mount| mount["Type"] == "volume")
                 .map(|mount| (text(&mount["Destination"]), text(&mount["Name"])))
-                .collect(),
+                .into_map(),
             linked_by: names
                 .iter()
                 .filter_map(|name| Some(name.trim_start_matches('/').split_once('/')?.0.to_owned()))

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value, json};
 
 use super::spec::{ContainerSpec, MountSpec, PortSpec, object, text};
+use crate::sorting::IntoMap as _;
 
 const MAC_ADDRESS: &str = "MacAddress";
 
@@ -32,7 +33,7 @@ impl Holdings {
         }
 
         let fixed = spec.networks.iter_mut().filter(|network| !network.addresses.is_empty());
-        let addresses = fixed.map(|one| (one.name.clone(), std::mem::take(&mut one.addresses))).collect();
+        let addresses = fixed.map(|one| (one.name.clone(), std::mem::take(&mut one.addresses))).into_map();
 
         let server = spec.endpoint().map(|(port, _)| port);
         let is_other = |port: &mut PortSpec| Some(port.container_port) != server || port.protocol != "tcp";

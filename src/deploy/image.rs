@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::spec::text;
 use super::{DeployError, Deployer};
+use crate::net::tasks;
 use crate::platform::{Client, ClientError, EngineProduct};
 
 /// The key under which `docker login` stores the credentials of Docker Hub.
@@ -107,7 +108,7 @@ impl Deployer {
     async fn credentials(&self, registry: &str) -> Option<DockerCredentials> {
         let (server, is_podman) = (registry.to_owned(), self.client.product() == EngineProduct::Podman);
         // A credential helper is a program, which may wait for the user.
-        let found = tokio::task::spawn_blocking(move || {
+        let found = tasks::spawn_blocking(move || {
             let own = is_podman.then(|| docker_credential::get_podman_credential(&server).ok()).flatten();
             own.map_or_else(|| docker_credential::get_credential(&server), Ok)
         });

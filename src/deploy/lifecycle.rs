@@ -16,6 +16,7 @@ use crate::platform::deployment::ContainerState;
 use crate::platform::group::managed_groups;
 use crate::platform::select::{Selection, is_mcp};
 use crate::platform::{ClientError, Deployment};
+use crate::sorting::SharedSort as _;
 
 /// The exit code of a process that received SIGKILL.
 const KILLED: i64 = 137;
@@ -72,7 +73,7 @@ impl Chosen {
         let mut chosen = Chosen { containers: Vec::new(), groups };
         selected.retain(|one| chosen.group_of(one).is_none());
         selected.extend(all.into_iter().filter(|one| chosen.group_of(one).is_some()));
-        selected.sort_by(|a, b| a.name.cmp(&b.name));
+        selected.shared_sort_by(|a, b| a.name.cmp(&b.name));
         chosen.containers = selected;
         chosen
     }
@@ -113,7 +114,7 @@ impl Deployer {
             due.extend(all.filter(|one| chosen.group_of(one).is_some() && !failed.contains(&one.id)));
             due.retain(|one| options.affects(one));
             // Balancers come last: they pass on the last responses, and a monitor starts one whose replicas run.
-            due.sort_by_key(|one| (one.is_balancer(), one.name.clone()));
+            due.shared_sort_by_key(|one| (one.is_balancer(), one.name.clone()));
             let (servers, balancers) = due.split_at(due.partition_point(|one| !one.is_balancer()));
             for part in [servers, balancers] {
                 let stops = futures_util::stream::iter(part)

@@ -23,6 +23,7 @@ use super::transaction::Transaction;
 use super::{DeployError, Deployer};
 use crate::lexer::percent::percent_encode;
 use crate::platform::EngineProduct;
+use crate::sorting::{IntoMap as _, SharedSort as _};
 
 /// The mount point in a copy container, below `/`.
 const MOUNT_POINT: &str = "mcpp-copy";
@@ -92,8 +93,8 @@ async fn create_copy_container(
 ) -> Result<String, DeployError> {
     // The engine would create a volume for each that the image declares.
     let described = super::image::describe(&transaction.deployer.client, image).await?.unwrap_or_default();
-    let unused: Value =
-        object(&described["Config"]["Volumes"]).into_iter().map(|(path, _)| (path, "")).collect();
+    let unused =
+        object(&described["Config"]["Volumes"]).into_iter().map(|(path, _)| (path, "")).into_members();
     let body = json!({
         "Image": image,
         "Entrypoint": ["tar"],
@@ -340,7 +341,7 @@ pub(super) async fn stage(
         outputs.push((data.section, input));
         uploads.push((data, upload, receiver));
     }
-    uploads.sort_by_key(|(data, ..)| data.section);
+    uploads.shared_sort_by_key(|(data, ..)| data.section);
     let reader = archive.clone();
     let extracted = deployer.in_thread(archive.size(), move |progress| {
         reader.extract(progress, &mut |index| take_section(&mut outputs, index).map(UploadInput::into_sink))

@@ -24,6 +24,7 @@ use super::spec::{
 use super::template::{Template, to_variable_text};
 use super::{DeployError, Deployer, random_suffix};
 use crate::config::suggest;
+use crate::sorting::IntoMap as _;
 
 use crate::platform::group::balancer_name;
 use crate::platform::probe;
@@ -313,7 +314,7 @@ impl DeployRequest {
     /// The previous version's variables, except those that come from a template or from mcpp.
     fn inherited_variables(&self) -> BTreeMap<String, String> {
         let Some(old) = self.sole_origin() else {
-            return self.previous.iter().flat_map(PreviousVersion::given_variables).collect();
+            return self.previous.iter().flat_map(PreviousVersion::given_variables).into_map();
         };
         let mut variables = old.variables.clone();
         variables.retain(|name, _| !OWN_VARIABLES.contains(&name.as_str()));

@@ -18,6 +18,7 @@ use super::readiness::Launched;
 use super::spec::{MountSource, Readiness};
 use super::{DeployError, Deployer};
 use crate::platform::group::{GroupState, Role};
+use crate::sorting::SharedSort as _;
 pub use planner::{Decision, RestoreOptions, RestorePlan};
 
 /// What became of a deployment in a disaster recovery.
@@ -67,7 +68,7 @@ impl Deployer {
                 Err(why) => self.reporter.notice(&format!("skipped: {why}")),
             }
         }
-        all.sort_by(|a, b| (&b.0.created, &b.1).cmp(&(&a.0.created, &a.1)));
+        all.shared_sort_by(|a, b| (&b.0.created, &b.1).cmp(&(&a.0.created, &a.1)));
         let mut newest = None;
         for (_, path) in all.iter().filter(|(manifest, _)| manifest.is_of_everything) {
             newest = self.verify_or_skip(path).await?;
@@ -87,7 +88,7 @@ impl Deployer {
         let mounts = newest.manifest.containers.iter().flat_map(|spec| &spec.mounts);
         let (mut missing, mut others) = (Vec::from_iter(mounts.map(|mount| &mount.source)), Vec::new());
         // Consistent data is worth more than newer data.
-        all.sort_by_key(|(manifest, _)| manifest.consistency == Some(Consistency::Changed));
+        all.shared_sort_by_key(|(manifest, _)| manifest.consistency == Some(Consistency::Changed));
         for (manifest, path) in &all {
             let is_new = |name: &&String| newest.manifest.containers.iter().all(|spec| spec.name != **name);
             let mut names = manifest.containers.iter().map(|spec| &spec.name).filter(is_new);

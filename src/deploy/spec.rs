@@ -13,6 +13,7 @@ use crate::event::is_container_id;
 use crate::platform::deployment::TEMPLATE;
 use crate::platform::group::GROUP;
 use crate::platform::probe;
+use crate::sorting::{IntoMap as _, SharedSort as _};
 
 /// The container engine's own network, which always exists.
 pub(super) const DEFAULT_BRIDGE: &str = "bridge";
@@ -384,7 +385,7 @@ impl ContainerSpec {
             variables: variables
                 .filter(|(name, value)| *name != "HOSTNAME" || !is_own_id(value))
                 .map(|(name, value)| (name.to_owned(), value.to_owned()))
-                .collect(),
+                .into_map(),
             arguments: texts(&take(&mut config, "Cmd")),
             labels: serde_json::from_value(take(&mut config, "Labels")).unwrap_or_default(),
             ports: ports_from_engine(&take(&mut host, "PortBindings")),
@@ -399,7 +400,7 @@ impl ContainerSpec {
             readiness,
             ..ContainerSpec::default()
         };
-        spec.mounts.sort_by(|a, b| a.target.cmp(&b.target));
+        spec.mounts.shared_sort_by(|a, b| a.target.cmp(&b.target));
         let mode = text(&described["HostConfig"]["NetworkMode"]);
         if !matches!(mode.as_str(), "host" | "none") && !mode.starts_with("container:") {
             for (name, endpoint) in object(&described["NetworkSettings"]["Networks"]) {
@@ -416,7 +417,7 @@ impl ContainerSpec {
                 spec.networks.push(NetworkAttachment { name, aliases, addresses, settings });
             }
             let primary = if mode == "default" { DEFAULT_BRIDGE } else { &mode };
-            spec.networks.sort_by_key(|network| network.name != primary);
+            spec.networks.shared_sort_by_key(|network| network.name != primary);
         }
         // Docker reports `--entrypoint ""` like an entry point that was not given.
         if elements(&described["Config"]["Entrypoint"]).is_empty()

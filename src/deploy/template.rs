@@ -10,6 +10,7 @@ use serde_with::{As, DisplayFromStr, Map, PickFirst, Same};
 use super::spec::elements;
 use crate::config::source_files::read_text;
 use crate::config::suggest;
+use crate::sorting::SharedSort as _;
 
 /// The variable that names the directory of custom templates.
 pub const CUSTOM_DIR_VARIABLE: &str = "MCP_CUSTOM_TEMPLATES_DIR";
@@ -148,7 +149,7 @@ impl TemplateDirs {
         let templates = entries.filter(|entry| entry.path().join(FILE_NAME).exists());
         let mut names: Vec<String> =
             templates.map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
-        names.sort();
+        names.shared_sort();
         names.dedup();
         let help =
             suggest::help(name, names.iter().map(String::as_str)).unwrap_or_else(|| match self.0.first() {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use crate::checkpoint::AckTracker;
+use crate::net::tasks;
 use crate::output::dead_letter::files::{self, StoredLetter};
 use crate::output::dead_letter::{DeadLetter, to_line};
 use crate::output::delivery::{self, Delivered, DeliveryContext, DeliveryStorage, EncodedBatch};
@@ -188,13 +189,10 @@ fn resend(
         fail_fast: false,
     };
     let delivery = remote.delivery().with_settings(&branch.delivery);
-    let ended = runtime.block_on(delivery::run(
-        remote.as_ref(),
-        &delivery,
-        context,
-        DeliveryStorage::default(),
-        inbox,
-    ));
+    let ended = tasks::block_on(
+        &runtime,
+        delivery::run(remote.as_ref(), &delivery, context, DeliveryStorage::default(), inbox),
+    );
     if let Delivered::Left(why) = ended {
         tracing::warn!("{}: {why}", branch.name);
     }

@@ -20,6 +20,7 @@ use crate::input::backlog_limit::{
 use crate::plan::{Plan, PlannedStage};
 use crate::skipping::Word;
 use crate::skipping::block_search::BlockSearch;
+use crate::sorting::SharedSort as _;
 use crate::stages::extract::Extract;
 use crate::stages::parse::low_digit;
 use crate::text::ndjson;
@@ -174,7 +175,7 @@ impl TrialRun<'_> {
         let batch = &self.batch;
         let mut rows: Vec<usize> =
             batch.alive().filter(|row| batch.rows[*row].engine_time < self.plan.new_from).collect();
-        rows.sort_by_key(|row| batch.rows[*row].key);
+        rows.shared_sort_by_key(|row| batch.rows[*row].key);
         let mut json = Vec::new();
         for &index in rows.iter().rev().take(self.keep) {
             let (event, row) = (Event { batch, index }, &batch.rows[index]);

@@ -1,13 +1,13 @@
 //! The CPU, memory and disks of the machine on which mcpp runs. A value that cannot be read is omitted.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use crate::fleet::watch::log_disk::file_system;
+use crate::engine_watch::log_disk::file_system;
 use crate::health::DeploymentHealth;
 use crate::metrics::catalog::{MetricInfo, lookup};
 use crate::metrics::{MetricFamily, MetricLabel, MetricValue, Series};
+use crate::sorting::IntoMap as _;
 
 /// `USER_HZ`, the unit of `/proc/stat`.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -20,7 +20,7 @@ pub fn measure(deployments: &[DeploymentHealth]) -> Vec<MetricFamily> {
     let [stat, meminfo] =
         ["/proc/stat", "/proc/meminfo"].map(|path| fs::read_to_string(path).unwrap_or_default());
     let logs = deployments.iter().filter_map(|one| one.deployment.details.as_ref()?.log_path.as_ref());
-    let disks = BTreeMap::from_iter(logs.map(Path::new).chain([Path::new("/")]).filter_map(file_system));
+    let disks = logs.map(Path::new).chain([Path::new("/")]).filter_map(file_system).into_map();
     let series = |labels, value| Series { labels, value: MetricValue::Number(value), exemplar: None };
     let single = |metric: &MetricInfo, value: Option<f64>| {
         metric.with_series(Vec::from_iter(value.map(|value| series(Vec::new(), value))))

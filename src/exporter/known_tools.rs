@@ -14,6 +14,7 @@ use crate::platform::Deployment;
 use crate::platform::discovery::EngineChoice;
 use crate::platform::status_collector::DeploymentStatus;
 use crate::reading::{LastMetrics, LogReadError, LogReader};
+use crate::sorting::SharedSort as _;
 
 const COVERAGE: &str = "mcpp_extract_coverage";
 
@@ -106,7 +107,7 @@ impl KnownTools {
                 continue;
             }
             // The sort is stable, so the first series of each key remains.
-            family.series.sort_by_cached_key(|series| {
+            family.series.shared_sort_by_key(|series| {
                 let (deployment, detail) = key(series);
                 (deployment, detail.to_owned())
             });

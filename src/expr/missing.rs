@@ -11,6 +11,7 @@ use super::term::{Term, TermKind};
 use super::{CompareOp, Comparison, Expr, ExprError, ExprNode, FieldRef, Literal};
 use crate::config::diagnostic::Severity;
 use crate::event::{Field, Presence, Schema};
+use crate::sorting::IntoMap as _;
 
 /// The fields whose absence decides a condition, each with the result.
 type Outcomes = BTreeMap<Field, bool>;
@@ -141,13 +142,13 @@ fn outcomes(node: &ExprNode, as_intended: bool) -> Outcomes {
         ExprNode::Or(nodes) => chain_outcomes(nodes, true, as_intended),
         ExprNode::And(nodes) => chain_outcomes(nodes, false, as_intended),
         ExprNode::Not(node) => {
-            outcomes(node, as_intended).into_iter().map(|(field, passes)| (field, !passes)).collect()
+            outcomes(node, as_intended).into_iter().map(|(field, passes)| (field, !passes)).into_map()
         }
         ExprNode::Exists(name) | ExprNode::Is(name) => [(name.field, false)].into(),
         _ => FieldComparison::from_node(node)
             .iter()
             .map(|compare| (compare.subject.field, as_intended && is_negative(compare)))
-            .collect(),
+            .into_map(),
     }
 }
 

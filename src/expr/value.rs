@@ -55,7 +55,7 @@ pub(super) fn type_of(value: Value<'_>) -> FieldType {
 
 /// Makes a value plain; `None` if it is missing or null.
 #[inline]
-pub(crate) fn plain<'a>(value: Value<'a>, buffer: &'a mut Vec<u8>) -> Option<Value<'a>> {
+pub fn plain<'a>(value: Value<'a>, buffer: &'a mut Vec<u8>) -> Option<Value<'a>> {
     Some(match value {
         Value::Missing | Value::Json(b"null" | b"") => return None,
         Value::Escaped(text) | Value::Json([b'"', text @ .., b'"']) => {
@@ -96,7 +96,7 @@ fn parse_number(text: &[u8]) -> Option<Value<'static>> {
 }
 
 /// The value as a number, duration, size or time. Text is parsed.
-pub(crate) fn quantity(value: Value<'_>) -> Option<Value<'static>> {
+pub fn quantity(value: Value<'_>) -> Option<Value<'static>> {
     match value {
         Value::Int(n) => Some(Value::Int(n)),
         Value::Float(n) => finite(n),
@@ -120,7 +120,7 @@ fn parse_with_unit(text: &[u8]) -> Option<Value<'static>> {
 }
 
 /// The JSON text of each element, if the value is a list.
-pub(crate) fn elements(value: Value<'_>) -> Option<impl Iterator<Item = &[u8]> + Clone> {
+pub fn elements(value: Value<'_>) -> Option<impl Iterator<Item = &[u8]> + Clone> {
     let Value::Json([b'[', list @ ..]) = value else { return None };
     let mut rest = list;
     Some(std::iter::from_fn(move || {

@@ -1,6 +1,6 @@
 //! The alerts of the monitors that share a view's data directory.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -10,6 +10,7 @@ use crate::alerts::status::read_all;
 use crate::event::{MINUTE, Nanos, ServerId, is_container_id};
 use crate::health::{DeploymentHealth, Finding, Rule, Severity, Subject};
 use crate::platform::deployment::{ContainerState, Deployment};
+use crate::sorting::{IntoMap as _, SharedSort as _};
 use crate::text::human::time_span;
 
 /// A monitor evaluates at least once a minute. One that has not for this long is suspended or stuck.
@@ -165,7 +166,7 @@ pub(crate) fn read(data_dir: &Path, now: Nanos) -> Monitors {
         match status {
             Ok(one) if one.running && now.saturating_sub(one.updated_at) < MAX_AGE => {
                 let engines = one.containers.into_iter().map(|(engine, ids)| (engine, Arc::new(ids)));
-                let engines = BTreeMap::from_iter(engines);
+                let engines = engines.into_map();
                 let label = |name: &String| (engines.len() > 1 || !name.is_empty()).then(|| name.clone());
                 polled.extend(engines.iter().map(|(name, ids)| (label(name), ids.clone())));
                 alerts.extend(one.firing.into_iter().map(|alert| {
@@ -180,7 +181,7 @@ pub(crate) fn read(data_dir: &Path, now: Nanos) -> Monitors {
             Err(why) => notes.push(why),
         }
     }
-    alerts.sort_by_key(|one| (one.urgency(), one.alert.starts_at));
+    alerts.shared_sort_by_key(|one| (one.urgency(), one.alert.starts_at));
     // A problem that has become critical sustains its warning, which says nothing more.
     let mut seen = BTreeSet::new();
     alerts.retain(|one| {
@@ -208,16 +209,18 @@ pub(crate) fn add_findings(alerts: &[FiringAlert], all: &mut [DeploymentHealth])
         for one in &mut *all {
             let found = alert.to_finding(one);
             one.health.0.extend(found);
-            one.health.0.sort_by_key(|finding| finding.severity);
+            one.health.0.shared_sort_by_key(|finding| finding.severity);
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use super::*;
-    use crate::health::testing::{NOW, running};
     use crate::health::{EnginePoll, Facts, HealthSettings, HealthState};
+    use crate::health_testing::{NOW, running};
 
     #[test]
     fn an_alert_is_a_finding_only_of_its_own_server() {

@@ -11,11 +11,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use super::monitors::FiringAlert;
-use super::watch::EngineState;
 use crate::activity::counts::Service;
 use crate::activity::deployments::RecentCalls;
 use crate::alerts::alert::{Alert, Labels};
 use crate::alerts::notify::{Silence, SilenceTarget};
+use crate::engine_watch::EngineState;
 use crate::event::{Level, MINUTE, Nanos, template_of};
 use crate::health::{
     DeploymentHealth, EnginePoll, Facts, Finding, HealthSettings, HealthState, Rule, Severity, Subject,
@@ -24,6 +24,7 @@ use crate::health::{
 use crate::masking::mask_text;
 use crate::platform::Deployment;
 use crate::platform::deployment::has_several_namespaces;
+use crate::sorting::{IntoMap as _, SharedSort as _};
 use calls::{CallChart, DISPLAY_WINDOW, SHOWN};
 use feed::EngineFeed;
 use log_excerpt::ExcerptRange;
@@ -238,7 +239,7 @@ impl FleetEntry {
             ("tool", tool),
         ];
         let own = own.into_iter().filter_map(|(label, value)| Some((label.to_owned(), value?.to_owned())));
-        self.service.to_labels().into_iter().chain(own).collect()
+        self.service.to_labels().into_iter().chain(own).into_map()
     }
 }
 
@@ -460,7 +461,7 @@ impl Fleet {
         }
         self.silences = silences.to_vec();
         self.disambiguate_names();
-        self.entries.sort_by_cached_key(|one| (one.urgency(), one.state(), one.name.clone(), one.key()));
+        self.entries.shared_sort_by_key(|one| (one.urgency(), one.state(), one.name.clone(), one.key()));
         let names: HashMap<EntryKey, &String> =
             self.entries.iter().map(|one| (one.key(), &one.name)).collect();
         for line in &mut self.feed {
@@ -468,7 +469,7 @@ impl Fleet {
                 line.name.clone_from(name);
             }
         }
-        self.feed.sort_by_key(|one| one.line.time);
+        self.feed.shared_sort_by_key(|one| one.line.time);
     }
 
     /// Adds the namespaces if there are several. Extends equal names with the end of the generated name, or else with the
@@ -541,6 +542,6 @@ fn host_findings(state: &EngineState, facts: &Facts<'_>) -> Vec<Finding> {
             finding.why = format!("{name}: {}", finding.why);
         }
     }
-    all.sort_by_key(|finding| finding.severity);
+    all.shared_sort_by_key(|finding| finding.severity);
     all
 }

@@ -14,6 +14,7 @@ use crate::event::Nanos;
 use crate::metrics::MetricsSnapshot;
 use crate::platform::Deployment;
 use crate::platform::deployment::TEMPLATE;
+use crate::sorting::IntoMap as _;
 use crate::stages::metrics::{saved_templates, saved_tools};
 use crate::telemetry::error_chain;
 
@@ -92,7 +93,7 @@ pub fn load_saved(home: &Path, pipeline: &str, deployments: &[&Deployment]) -> M
     let is_wanted = |id: &str| deployments.iter().any(|one| one.id == id);
     let mut all = MetricsSnapshot::default();
     // Two sinks may count the same deployment; use the first.
-    for aggregator in saved.folds.into_iter().collect::<BTreeMap<_, _>>().values() {
+    for aggregator in saved.folds.into_map().values() {
         let Some(mut counted) = saved_tools(&aggregator.get(), is_wanted) else { continue };
         for family in &mut counted.families {
             family.series.retain(|one| deployment_of(one).is_some_and(|name| left.contains(&name)));

@@ -14,6 +14,7 @@ use crate::platform::Deployment;
 use crate::platform::deployment::HealthCheck;
 use crate::platform::resource_usage::Machine;
 use crate::platform::status_collector::DeploymentStatus;
+use crate::sorting::SharedSort as _;
 
 /// A polled deployment with the results of the rules. It dereferences to its poll.
 #[derive(Clone, Debug)]
@@ -79,7 +80,7 @@ impl<'a> Facts<'a> {
             findings.extend(
                 tools.get(&container.record.service).into_iter().flatten().filter(contributes).cloned(),
             );
-            findings.sort_by_key(|finding| finding.severity);
+            findings.shared_sort_by_key(|finding| finding.severity);
             (container, Health(findings))
         };
         self.containers().map(assess).collect()
@@ -128,7 +129,7 @@ impl<'a> Facts<'a> {
         let assess = |(id, own): (&'a ServerId, &'a DeploymentActivity)| {
             let mut findings = tools.get(&own.service).cloned().unwrap_or_default();
             findings.retain(|finding| self.contributes(own, finding));
-            findings.sort_by_key(|finding| finding.severity);
+            findings.shared_sort_by_key(|finding| finding.severity);
             (id, own, Health(findings))
         };
         self.state.activity.deployments.iter().map(assess).collect()

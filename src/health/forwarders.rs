@@ -15,6 +15,7 @@ use crate::event::{MINUTE, Nanos};
 use crate::platform::Deployment;
 use crate::platform::deployment::ContainerState;
 use crate::platform::replica::Wait;
+use crate::sorting::IntoMap as _;
 use crate::telemetry::account::SUSPECTED_GAPS;
 
 /// How long a restarted forwarder must run before it counts as working, and before its crash loop is over.
@@ -110,10 +111,10 @@ impl ForwarderPoll {
     pub fn problems(&self, engines: &[EnginePoll], now: Nanos) -> Vec<(ForwarderId, ForwarderProblem)> {
         let ForwarderPoll::Listed { exempt_nodes, forwarders } = self else { return Vec::new() };
         let own = BTreeSet::from_iter(forwarders.iter().map(|one| &one.pod.id));
-        let latest = BTreeMap::from_iter(forwarders.iter().map(|one| (&one.id, one)));
+        let latest = forwarders.iter().map(|one| (&one.id, one)).into_map();
 
         let aggregators = latest.keys().filter(|id| matches!(id, ForwarderId::Aggregator(_)));
-        let mut needed = BTreeMap::from_iter(aggregators.map(|id| ((*id).clone(), Vec::new())));
+        let mut needed = aggregators.map(|id| ((*id).clone(), Vec::new())).into_map();
         let has_aggregators = !needed.is_empty();
         let statuses =
             engines.iter().find(|poll| poll.is_cluster).into_iter().flat_map(|poll| &poll.statuses);

@@ -8,6 +8,7 @@ use super::Facts;
 use crate::activity::counts::{Durations, Merge as _, OpenCalls, Service};
 use crate::activity::history::ToolHistory;
 use crate::event::{DAY, Nanos, SECOND, nanos};
+use crate::sorting::IntoMap as _;
 
 /// A success this soon after the start of a call says nothing about that one. Its time is the end of a window.
 const OVERLAP: Nanos = 30 * SECOND;
@@ -57,7 +58,7 @@ fn open_calls<'a>(facts: &Facts<'a>) -> BTreeMap<(&'a Service, &'a str), Vec<&'a
         .containers()
         .filter(|one| one.is_running())
         .filter_map(|one| Some((one.record.id(), one.activity?)));
-    let running = BTreeMap::from_iter(running).into_values();
+    let running = running.into_map().into_values();
     let unpolled = facts.state.activity.deployments.values().filter(|_| facts.engines.is_empty());
     let mut all = BTreeMap::<_, Vec<_>>::new();
     for own in running.chain(unpolled) {

@@ -16,6 +16,7 @@ use crate::event::{Nanos, SECOND, ServerId, nanos};
 use crate::platform::Deployment;
 use crate::platform::mcp::ProbeMode;
 use crate::platform::probe::Probe;
+use crate::sorting::{IntoMap as _, SharedSort as _};
 
 /// How long a successful call shows that a server works, as a probe would.
 const RECENT_SUCCESS: Nanos = 30 * SECOND;
@@ -171,8 +172,8 @@ impl HealthState {
         let all = all.filter(|one| !one.deployment.is_balancer() && is_server(&one.deployment));
         let mut all: Vec<_> =
             all.filter_map(|one| Some((&self.containers.get(&one.deployment.id)?.service, one))).collect();
-        all.sort_by_key(|(_, one)| one.deployment.created);
-        for (service, status) in BTreeMap::from_iter(all) {
+        all.shared_sort_by_key(|(_, one)| one.deployment.created);
+        for (service, status) in all.into_map() {
             let release = Release {
                 deployment: status.deployment.name.clone(),
                 // A further replica is no release.

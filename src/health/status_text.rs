@@ -10,7 +10,7 @@ use crate::text::human;
 use crate::wording::{count, grouped};
 
 /// Lists a deployment's properties as names and unsanitised values.
-pub(crate) fn to_facts(status: &DeploymentHealth, detailed: bool) -> Vec<(&'static str, String)> {
+pub fn to_facts(status: &DeploymentHealth, detailed: bool) -> Vec<(&'static str, String)> {
     let one = &status.deployment;
     let details = one.details.as_deref();
     let usage = status.usage.clone().unwrap_or_default();
@@ -77,7 +77,7 @@ pub(crate) fn to_facts(status: &DeploymentHealth, detailed: bool) -> Vec<(&'stat
 }
 
 /// Formats two byte counts, such as received and sent.
-pub(crate) fn traffic(first: Option<u64>, second: Option<u64>) -> String {
+pub fn traffic(first: Option<u64>, second: Option<u64>) -> String {
     match (first, second) {
         (None, None) => String::new(),
         (first, second) => {
@@ -88,7 +88,7 @@ pub(crate) fn traffic(first: Option<u64>, second: Option<u64>) -> String {
 }
 
 /// Formats the probe's tool count and latency.
-pub(crate) fn tools(status: &DeploymentHealth) -> Option<String> {
+pub fn tools(status: &DeploymentHealth) -> Option<String> {
     let Some(Ok(Probe { tools, took, .. })) = &status.probe else { return None };
     Some(match tools {
         Some(tools) => format!("{tools} in {} ms", took.as_millis()),
@@ -97,7 +97,7 @@ pub(crate) fn tools(status: &DeploymentHealth) -> Option<String> {
 }
 
 /// Formats the calls in the window, as far as the log shows them: `12, 7 failed, mean 211 ms, max 713 ms`.
-pub(crate) fn recent_calls(status: &DeploymentHealth) -> Option<String> {
+pub fn recent_calls(status: &DeploymentHealth) -> Option<String> {
     let calls = status.logged_calls()?;
     let mut parts = Vec::from_iter(calls.calls().map(grouped));
     parts.extend(calls.errors().map(|errors| format!("{} failed", grouped(errors))));
@@ -111,19 +111,20 @@ pub(crate) fn recent_calls(status: &DeploymentHealth) -> Option<String> {
 }
 
 /// Formats each client's calls in the window: `inspector: 12 calls, 1 failed`.
-pub(crate) fn clients(status: &DeploymentHealth) -> impl Iterator<Item = String> {
+pub fn clients(status: &DeploymentHealth) -> impl Iterator<Item = String> {
     status.calls.relayed.named_clients().map(|(name, own)| {
         let name = if name.is_empty() { "(not named)" } else { name };
         format!("{name}: {}, {} failed", count(own.calls, "call"), grouped(own.errors))
     })
 }
 
-pub(crate) fn open_sessions(status: &DeploymentHealth) -> Option<String> {
+/// The number of open sessions, if a relay reports it.
+pub fn open_sessions(status: &DeploymentHealth) -> Option<String> {
     status.calls.relayed.sessions.map(|(_, open)| format!("{} open", count(open, "session")))
 }
 
 /// Formats a container's place in its group: `demo: canary 10%, 4 sessions`.
-pub(crate) fn group(status: &DeploymentHealth) -> Option<String> {
+pub fn group(status: &DeploymentHealth) -> Option<String> {
     let (one, name) = (&status.deployment, status.deployment.group()?);
     let Some(group) = &status.group else { return Some(name.to_owned()) };
     let share = group.share_of(one).map(|share| format!(" {share:.0}%")).unwrap_or_default();
@@ -131,7 +132,7 @@ pub(crate) fn group(status: &DeploymentHealth) -> Option<String> {
 }
 
 /// Formats each pod of a workload: `github-7d9c-x2k4p on node-1: running, 2 restarts, 3% CPU, 41 MB`.
-pub(crate) fn pods(status: &DeploymentHealth) -> impl Iterator<Item = String> {
+pub fn pods(status: &DeploymentHealth) -> impl Iterator<Item = String> {
     status.pods.iter().filter_map(|(pod, health)| {
         let (one, replica) = (&pod.deployment, pod.deployment.replica.as_ref()?);
         let node = one.label(NODE_LABEL).map(|name| format!(" on {name}")).unwrap_or_default();
@@ -153,7 +154,7 @@ pub(crate) fn pods(status: &DeploymentHealth) -> impl Iterator<Item = String> {
 }
 
 /// Formats ports as `HOST->CONTAINER`, published ports first, without duplicates.
-pub(crate) fn ports(ports: &[Port]) -> String {
+pub fn ports(ports: &[Port]) -> String {
     let mut texts: Vec<String> = Vec::new();
     let open = ports.iter().filter_map(|port| Some((port, port.published.as_ref()?.1)));
     let open = open.map(|(port, outside)| format!("{outside}->{}{}", port.container_port, protocol(port)));

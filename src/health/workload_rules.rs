@@ -15,6 +15,7 @@ use crate::platform::deployment::ContainerState;
 use crate::platform::replica::{Replica, Workload};
 use crate::platform::resource_usage::{Usage, UsageSample};
 use crate::platform::status_collector::DeploymentStatus;
+use crate::sorting::SharedSort as _;
 
 type Assessed<'a> = (Container<'a>, Health);
 
@@ -45,7 +46,7 @@ fn is_leftover(one: &Container<'_>) -> bool {
 
 fn fold_pods(mut pods: Vec<Assessed<'_>>) -> Option<Assessed<'_>> {
     // Newest first. A Job with the name of a server is not that server.
-    pods.sort_by_key(|(one, _)| {
+    pods.shared_sort_by_key(|(one, _)| {
         (
             one.replica().is_some_and(|own| own.workload.is_job),
             std::cmp::Reverse(one.status.deployment.created),
@@ -74,7 +75,7 @@ fn fold_pods(mut pods: Vec<Assessed<'_>>) -> Option<Assessed<'_>> {
     }
     let rank =
         |health: &Health| health.0.first().map_or((true, Severity::Idle), |worst| (false, worst.severity));
-    pods.sort_by_key(|(one, health)| (!is_broken(health), is_ready(one), rank(health)));
+    pods.shared_sort_by_key(|(one, health)| (!is_broken(health), is_ready(one), rank(health)));
     let (chosen, mut findings) =
         if summary.serving == 0 { summary.outage(&pods) } else { summary.degradation(&pods) };
     let recent = workload.past_restarts.iter().filter(|time| **time >= chosen.restart_window_start()).count();
@@ -82,7 +83,7 @@ fn fold_pods(mut pods: Vec<Assessed<'_>>) -> Option<Assessed<'_>> {
         let why = describe_restarts(recent as u32, chosen.settings) + ", in pods that have been replaced";
         findings.push(chosen.record.finding(Rule::Restarted, Severity::Warning, why));
     }
-    findings.sort_by_key(|finding| finding.severity);
+    findings.shared_sort_by_key(|finding| finding.severity);
     Some((chosen, Health(findings)))
 }
 

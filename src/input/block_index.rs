@@ -7,7 +7,7 @@
 
 mod cache;
 mod filter;
-pub(crate) mod members;
+pub mod members;
 mod summary;
 
 use std::fs::File;
@@ -22,7 +22,7 @@ use filter::FilterBuilder;
 pub(crate) use summary::{BlockSummary, is_exported};
 
 /// The text of a block, not counting the rest of its last line.
-pub(crate) const BLOCK_BYTES: u64 = 1 << 20;
+pub const BLOCK_BYTES: u64 = 1 << 20;
 
 /// A longer line is divided among blocks, which then count as foreign text.
 const MAX_LINE_BYTES: u64 = 4 << 20;
@@ -32,17 +32,21 @@ const FILTER_PERCENT: u64 = 11;
 
 /// A block, as far as one search needs it.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub(crate) struct IndexedBlock {
-    pub summary: BlockSummary,
+pub struct IndexedBlock {
+    pub(crate) summary: BlockSummary,
     /// Whether its filter allows the search's terms.
-    pub may_match: bool,
+    pub(crate) may_match: bool,
 }
 
 /// Finds and builds the indexes for one search.
-pub(crate) struct IndexLookup<'a> {
+pub struct IndexLookup<'a> {
+    /// The indexes of files that contain none.
     pub cache: &'a IndexCache,
+    /// The terms that each block's filter is asked for.
     pub terms: &'a SearchTerms,
+    /// The size of a new index's blocks.
     pub block_bytes: u64,
+    /// Cancels the building of an index.
     pub shutdown: &'a tokio::sync::watch::Receiver<bool>,
 }
 
@@ -53,7 +57,7 @@ pub(crate) fn is_indexed(path: &Path) -> bool {
 }
 
 /// The times of all blocks.
-pub(crate) fn times_of(blocks: &[IndexedBlock]) -> TimeExtent {
+pub fn times_of(blocks: &[IndexedBlock]) -> TimeExtent {
     let mut times = TimeExtent::default();
     blocks.iter().for_each(|block| times.merge(block.summary.times));
     times

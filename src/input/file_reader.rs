@@ -44,7 +44,8 @@ pub(crate) use file_target::{ContainerLog, FileTarget, ReadOptions};
 pub(crate) use gaps::GapReport;
 pub(crate) use json_array::ArrayReader;
 pub(crate) use run_boundaries::{RunBoundaries, RunBoundary};
-pub(crate) use text_file::{decode_stream, decompress_stream, is_tar, is_zip};
+pub use text_file::decode_stream;
+pub(crate) use text_file::{decompress_stream, is_tar, is_zip};
 
 #[cfg(test)]
 pub(crate) mod tests;

@@ -17,6 +17,7 @@ use crate::event::unix_now;
 use crate::event::{Identity, Nanos, Origin, PartitionId, SharedOrigin};
 use crate::input::file_reader::container_seed;
 use crate::input::{PartitionSender, PartitionStart, SourceSender};
+use crate::net::tasks;
 use crate::platform::Deployment;
 use crate::platform::events::{ContainerAction, ContainerEvent};
 use crate::platform::recent_events::RecentEvents;
@@ -131,7 +132,7 @@ impl LifecycleSender {
     /// Spawns a task that forwards events to `source`. It ends when the last clone is dropped.
     pub(crate) fn new(source: Arc<SourceSender>) -> LifecycleSender {
         let (sender, mut receiver) = mpsc::unbounded_channel();
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             let mut open = OpenPartitions::new();
             while let Some(request) = receiver.recv().await {
                 match request {

@@ -12,8 +12,9 @@ use super::dir_stamp::DirStamp;
 use crate::config::canonical_path::{ANY_VALUE, Inode, resolve_path};
 use crate::config::units::Size;
 use crate::config::{Diags, Settings};
+use crate::sorting::SharedSort as _;
 use expansion::{OPTIONS, UnreadablePath, has_wildcard};
-pub(crate) use expansion::{expand, has_match};
+pub use expansion::{expand, has_match};
 
 /// The default of `longest_line`.
 pub(crate) fn longest() -> Size {
@@ -230,7 +231,7 @@ impl PathPatterns {
             }
             !is_output
         });
-        found.sort();
+        found.shared_sort();
         found.dedup();
         found
     }

@@ -11,6 +11,7 @@ use crate::alerts::alert::Alert;
 use crate::alerts::notify::SilenceTarget;
 use crate::checkpoint::locations::data_dir;
 use crate::platform::discovery::EngineChoice;
+use crate::sorting::IntoMap as _;
 use crate::wording::shell_word;
 
 const ENGINE_COMMANDS: [&str; 4] = ["mcpp logs", "mcpp tools", "mcpp doctor", "mcpp list"];
@@ -28,7 +29,7 @@ impl CommandFlags {
         let flags =
             |engine: &&EngineChoice| (engine.name_among(engines).unwrap_or_default(), engine_flags(engine));
         let data_dir = data_dir.map(data_dir_flag).unwrap_or_default();
-        CommandFlags { engines: engines.iter().map(flags).collect(), data_dir, page }
+        CommandFlags { engines: engines.iter().map(flags).into_map(), data_dir, page }
     }
 
     pub fn apply(&self, mut alert: Alert) -> Alert {

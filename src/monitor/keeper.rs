@@ -23,6 +23,7 @@ use crate::platform::discovery::EngineChoice;
 use crate::platform::group::managed_groups;
 use crate::platform::liveness::ProbeFault;
 use crate::platform::status_collector::DeploymentStatus;
+use crate::sorting::IntoMap as _;
 
 /// The pause after chores that remain undone. It doubles up to [`MAX_BACKOFF`].
 const FIRST_BACKOFF: Duration = Duration::from_secs(10);
@@ -171,7 +172,7 @@ impl Keeper {
         let instances = self.autoscaler.step(load, status.state.instances, now);
         Upkeep {
             instances,
-            silent: silent.collect(),
+            silent: silent.into_map(),
             worse_canary: self.worse_canary(group, now, context).await,
         }
     }

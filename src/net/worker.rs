@@ -5,16 +5,18 @@ use std::thread::JoinHandle;
 
 use tokio::sync::oneshot;
 
+use super::tasks;
+
 /// Runs until dropped.
 pub struct Worker(Option<(oneshot::Sender<()>, JoinHandle<()>)>);
 
 impl Worker {
     /// Starts a thread and a runtime for the future that `work` creates.
-    pub(crate) fn start(name: &str, work: impl AsyncFnOnce() + Send + 'static) -> io::Result<Worker> {
+    pub fn start(name: &str, work: impl AsyncFnOnce() + Send + 'static) -> io::Result<Worker> {
         let runtime = crate::net::local_runtime()?;
         let (stop, stopped) = oneshot::channel();
         let thread = std::thread::Builder::new().name(name.to_owned()).spawn(move || {
-            runtime.block_on(async {
+            tasks::block_on(&runtime, async {
                 tokio::select! {
                     _ = stopped => {}
                     () = work() => {}

@@ -10,7 +10,7 @@
 
 use std::borrow::Cow;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use hyper::body::Bytes;
 
@@ -233,7 +233,7 @@ pub struct Request {
     pub(crate) attempts: u32,
     pub(crate) first_attempt_at: Option<crate::event::Nanos>,
     /// The same time on the monotonic clock.
-    pub(crate) first_sent_at: Option<Instant>,
+    pub(crate) first_sent_at: Option<tokio::time::Instant>,
 }
 
 /// One frame of a request.

@@ -33,7 +33,7 @@ use crate::event::{Lease, NO_TIME, Nanos};
 
 use super::{Chunk, ChunkOrigin, Frame};
 
-pub(crate) mod external_sort;
+pub mod external_sort;
 mod frame_queue;
 mod last_n;
 mod reorder_buffer;

@@ -32,6 +32,7 @@ use crate::expr;
 use crate::net::web_config::WebConfig;
 use crate::output::delivery::{DeliverySettings, MIN_SPOOL_SIZE, SpoolChoice};
 use crate::output::{AnySink, renewed_sink};
+use crate::sorting::SharedSort as _;
 use crate::stages::{self, Stage, filebeat_hints, when};
 
 /// Smallest `memory:`; a batch and an unfinished record must fit.
@@ -327,7 +328,7 @@ impl PlanBuilder<'_> {
         let late_of = aggregator_checks::resolve_late_routes(&shape.sinks, self.diags);
         // Build late-event sinks last, because they need the schema of the originating branch.
         let mut order: Vec<usize> = (0..shape.sinks.len()).collect();
-        order.sort_by_key(|at| late_of[*at].is_some());
+        order.shared_sort_by_key(|at| late_of[*at].is_some());
         let mut built: Vec<(usize, Branch, StageInputs)> = Vec::new();
         for at in order {
             let entry = &shape.sinks[at];
@@ -339,7 +340,7 @@ impl PlanBuilder<'_> {
             branch.late_of = late_of[at].map(|of| shape.sinks[of].name.clone());
             built.extend(self.inputs.pop().map(|inputs| (at, branch, inputs)));
         }
-        built.sort_by_key(|(at, ..)| *at);
+        built.shared_sort_by_key(|(at, ..)| *at);
         let mut branches = Vec::new();
         for (_, branch, inputs) in built {
             branches.push(branch);

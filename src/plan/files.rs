@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use crate::config::source_files::read_text;
+use crate::sorting::SharedSort as _;
 
 /// A pipeline file's text.
 #[derive(Clone, Debug)]
@@ -46,7 +47,7 @@ pub fn yaml_files(dir: &Path) -> Vec<PathBuf> {
     let Ok(entries) = std::fs::read_dir(dir) else { return Vec::new() };
     let mut found: Vec<PathBuf> = entries.flatten().map(|entry| entry.path()).collect();
     found.retain(|path| path.extension().is_some_and(|ending| ending == "yaml" || ending == "yml"));
-    found.sort();
+    found.shared_sort();
     found
 }
 

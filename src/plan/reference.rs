@@ -8,6 +8,7 @@ use serde_json::{Map, Value, json};
 use super::build::kinds;
 use crate::config::pipeline_file::{ComponentKind, RunOptions};
 use crate::expr::functions::FUNCTIONS;
+use crate::sorting::IntoMap as _;
 
 /// Ends the sentence that introduces the table of a map.
 const HAS_SETTINGS: &str = "has these settings:";
@@ -28,7 +29,7 @@ pub fn json_schema() -> Value {
         "items": { "oneOf": stages },
     });
     definitions.insert("stages".to_owned(), stages);
-    let mut own = Map::from_iter([("stages".to_owned(), list.clone())]);
+    let mut own = [("stages".to_owned(), list.clone())].into_members();
     let sources = entries("source", &kinds.sources, &own, &mut definitions);
     for key in &kinds.sink_options {
         own.insert(key.name.to_owned(), common_sink_setting(key, &mut definitions));

@@ -24,7 +24,8 @@ const LIBRARIES: &str = "lib";
 
 /// Marks a folder as a bundle.
 const MARK: &str = "mcpp-bundle.txt";
-const MARK_TEXT: &str = "`mcpp bundle` wrote this folder, and replaces `mcpp` and `lib` when it runs again.\n";
+const MARK_TEXT: &str =
+    "`mcpp bundle` wrote this folder, and replaces `mcpp` and `lib` when it runs again.\n";
 
 /// Empty if the build could not compile it.
 const LAUNCHER: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/launcher"));
@@ -147,14 +148,18 @@ fn listed_libraries(listing: &[u8]) -> Vec<Part> {
     let mut parts = Vec::new();
     for line in listing.split(|byte| *byte == b'\n') {
         let line = line.trim_ascii();
-        let (Some(arrow), Some(address)) = (memchr::memmem::find(line, b" => /"), memchr::memmem::rfind(line, b" (0x"))
+        let (Some(arrow), Some(address)) =
+            (memchr::memmem::find(line, b" => /"), memchr::memmem::rfind(line, b" (0x"))
         else {
             continue;
         };
 
         let (name, source) = (&line[..arrow], line.get(arrow + b" => ".len()..address).unwrap_or_default());
         if !name.contains(&b'/') {
-            parts.push(Part { name: OsStr::from_bytes(name).into(), source: OsStr::from_bytes(source).into() });
+            parts.push(Part {
+                name: OsStr::from_bytes(name).into(),
+                source: OsStr::from_bytes(source).into(),
+            });
         }
     }
     parts

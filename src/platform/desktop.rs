@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::event::time::parse_rfc3339;
 use crate::event::{Nanos, Origin};
+use crate::sorting::IntoMap as _;
 pub use configuration::{ClientConfig, ServerEntry};
 
 /// The folders for the data of applications, below a home directory of any system.
@@ -156,7 +157,7 @@ fn servers_with_files(files: &[PathBuf]) -> BTreeMap<String, Option<Nanos>> {
         };
         starts.iter().filter(|(name, _)| is_own(name)).map(|(_, time)| *time).min().flatten()
     };
-    starts.iter().map(|(server, _)| ((*server).to_owned(), earliest(server))).collect()
+    starts.iter().map(|(server, _)| ((*server).to_owned(), earliest(server))).into_map()
 }
 
 impl UserFolders {

@@ -12,6 +12,7 @@ use std::time::Duration;
 use super::address::{Address, TlsFiles};
 use super::client::{Client, ClientError, EngineProduct, Timeouts};
 use super::docker_context;
+use crate::sorting::IntoMap as _;
 
 /// Connect timeout for a candidate; short because a user is waiting.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -119,7 +120,7 @@ impl Environment {
         let variables = std::env::vars_os()
             .filter_map(|(key, value)| Some((key.into_string().ok()?, value.into_string().ok()?)));
         let user = Some(rustix::process::geteuid().as_raw());
-        Environment { variables: variables.collect(), user }
+        Environment { variables: variables.into_map(), user }
     }
 
     fn get(&self, key: &str) -> Option<&str> {

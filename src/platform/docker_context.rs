@@ -6,6 +6,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use super::address::{Address, TlsFiles};
+use crate::sorting::SharedSort as _;
 
 const MAX_FILE_BYTES: u64 = 1 << 20;
 
@@ -43,7 +44,7 @@ pub fn address(config_dir: &Path, name: &str) -> Result<Address, String> {
         let tls = certificates.is_dir().then(|| TlsFiles::from_dir(&certificates));
         return Address::parse(host, tls).map_err(|why| format!("the context '{name}': {why}"));
     }
-    names.sort();
+    names.shared_sort();
     let available =
         if names.is_empty() { String::new() } else { format!("; available: {}", names.join(", ")) };
     Err(format!("there is no context '{name}'{available}"))

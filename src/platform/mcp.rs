@@ -28,6 +28,8 @@ use crate::config::http_defaults;
 use crate::event::error_class::{METHOD_NOT_FOUND, is_about_session};
 use crate::lexer::json_repair::parse_leniently;
 use crate::lexer::sse::{EventParser, EventPart};
+use crate::net::tasks;
+use crate::sorting::{IntoMap as _, SharedSort as _};
 
 use super::address::TlsFiles;
 use super::client::{describe_io_error, tls_config};
@@ -560,7 +562,7 @@ impl McpSession {
     pub async fn discover(&mut self) -> Option<Vec<String>> {
         self.endpoint.is_stateless = true;
         let DiscoverResult { mut versions, .. } = self.call("server/discover", json!({})).await.ok()?;
-        versions.sort();
+        versions.shared_sort();
         Some(versions)
     }
 
@@ -759,7 +761,7 @@ impl McpSession {
             if let Some(answer) = answer {
                 // The connection can serve another request only after the end of the stream.
                 let rest = async move { while let Ok(Some(_)) = response.chunk().await {} };
-                tokio::spawn(timeout(CLOSE_TIMEOUT, rest));
+                tasks::spawn(timeout(CLOSE_TIMEOUT, rest));
                 return Ok(answer);
             }
         }
@@ -796,7 +798,7 @@ impl McpSession {
 
 fn describe_violation(members: &BTreeMap<String, Box<RawValue>>) -> Option<String> {
     let parse = |key: &String| Some((key.clone(), parse_leniently(members[key].get().as_bytes())?));
-    let tool = Value::Object(members.keys().filter_map(parse).collect());
+    let tool = Value::Object(members.keys().filter_map(parse).into_members());
 
     let violation = tool_schema::find_violation(&tool)?;
     let text = format!("in the tool {}, {violation}", tool["name"].as_str().unwrap_or("without a name"));

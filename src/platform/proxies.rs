@@ -15,6 +15,7 @@ use super::deployment::{ContainerState, Deployment, proxied_by};
 use super::events::{ContainerAction, ContainerEvent};
 use super::select::ResolvedSelection;
 use crate::event::{Nanos, ObservedElsewhere, Origin};
+use crate::sorting::IntoMap as _;
 
 /// Periods of removed proxies that are kept per target, for a reader that lags behind.
 const MAX_PAST_PERIODS: usize = 8;
@@ -129,7 +130,7 @@ impl ProxyLinks {
     /// Links the proxies again after changes. Returns the ids of the existing proxies and targets that this affects.
     pub fn relink(&mut self) -> BTreeSet<String> {
         let links = self.containers.iter().filter_map(|(id, one)| Some((id.clone(), self.link(one)?)));
-        let links: BTreeMap<String, ProxyLink> = links.collect();
+        let links: BTreeMap<String, ProxyLink> = links.into_map();
         let mut changed = BTreeSet::new();
         for (id, link) in self.links.iter().chain(&links) {
             if self.links.get(id) != links.get(id) {

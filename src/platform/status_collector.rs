@@ -11,6 +11,7 @@ use futures_util::future::join_all;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 
 use crate::event::{DAY, Nanos, SECOND, time, unix_now};
+use crate::sorting::SharedSort as _;
 
 use super::backend::SharedBackend;
 use super::client::{ClientError, Shell, Timeouts};
@@ -165,7 +166,7 @@ impl StatusCollector {
         let containers = all.iter().map(|one| &one.deployment).filter(|one| !one.is_stand_in());
         let mut names: HashSet<String> = containers.map(|one| one.name.clone()).collect();
         all.retain(|one| !one.deployment.is_stand_in() || names.insert(one.deployment.name.clone()));
-        all.sort_by(|a, b| a.deployment.name.cmp(&b.deployment.name));
+        all.shared_sort_by(|a, b| a.deployment.name.cmp(&b.deployment.name));
         all
     }
 

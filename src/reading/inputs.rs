@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 use super::desktop;
 use super::planned_read::{Extent, ReadContext};
@@ -15,6 +15,7 @@ use crate::input::ExportOptions;
 use crate::platform::desktop::DesktopLogs;
 use crate::platform::discovery::{ClusterChoice, EngineChoice};
 use crate::skipping::RecordNeed;
+use crate::sorting::IntoMap as _;
 use crate::stages::parse::{DateOrder, find_fields};
 
 /// One place that has logs.
@@ -140,7 +141,7 @@ impl Inputs {
         let sources = sources.into_iter().enumerate().map(|(at, source)| (source_name(at), source));
         let parse = self.lines.to_parse_settings(timezone.as_deref());
         let mut request =
-            LogRequest::from_sources(command, Value::Object(Map::from_iter(sources)), parse, context)
+            LogRequest::from_sources(command, Value::Object(sources.into_members()), parse, context)
                 .stages(stages);
 
         let flags = request.flags();

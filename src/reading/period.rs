@@ -4,6 +4,7 @@ use serde_json::{Map, Value, json};
 
 use crate::config::units::parse_time_bound;
 use crate::event::{Nanos, time};
+use crate::sorting::IntoMap as _;
 
 /// A range of time that includes its ends.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -42,7 +43,7 @@ impl Period {
         let bounds = [("since", self.since), ("until", self.until)].into_iter();
         let bounds: Map<_, _> = bounds
             .filter_map(|(key, bound)| Some((key.to_owned(), json!(time::to_rfc3339(bound?)))))
-            .collect();
+            .into_members();
         (!bounds.is_empty()).then(|| json!({ "period": bounds }))
     }
 }

@@ -35,6 +35,7 @@ use crate::output::network_sink::RequestError;
 use crate::output::s3::bucket::{Bucket, ListingStart, StoredObject};
 use crate::output::s3::object_name;
 use crate::output::time_merge::external_sort::{ExternalSort, SortLimits};
+use crate::sorting::SharedSort as _;
 use dated_folders::DatedFolders;
 
 /// The start of an archive's address.
@@ -150,7 +151,7 @@ pub async fn download(
 
         // Lines of one time keep the order of their objects' keys.
         let mut objects = Vec::from_iter((all.objects - objects.len()..).zip(objects));
-        objects.sort_by_cached_key(|(_, object)| Reverse(end_of(object)));
+        objects.shared_sort_by_key(|(_, object)| Reverse(end_of(object)));
         let mut objects = objects.into_iter().peekable();
         let mut latest = BTreeSet::new();
         let mut round = if need.tail.is_some() { 1 } else { usize::MAX };

@@ -42,6 +42,7 @@ use crate::net::host::{requested_host, split_origin};
 use crate::net::http_server::{
     Handler, HttpServer, ServerRequest, ServerResponse, dropped_connection, text_response,
 };
+use crate::net::tasks;
 use crate::net::tls;
 use bodies::{RequestBody, ResponseBody};
 use exchange::Exchange;
@@ -129,7 +130,7 @@ impl Proxy {
         // Each call holds two descriptors. The server, which has started, keeps the inherited limit.
         drop(rlimit::increase_nofile_limit(u64::MAX));
         let (stop, stopped) = watch::channel(false);
-        tokio::spawn(self.clone().accept(TcpListener::from_std(listener)?, stopped));
+        tasks::spawn(self.clone().accept(TcpListener::from_std(listener)?, stopped));
         let (code, timeout) = match server {
             Some(server) => (server.wait().await, LAST_BYTES_TIMEOUT),
             None => {
@@ -202,7 +203,7 @@ impl Proxy {
             );
         }
         match client_upgrade.filter(|_| response.status() == StatusCode::SWITCHING_PROTOCOLS) {
-            Some(client) => drop(tokio::spawn(tunnel(client, hyper::upgrade::on(&mut response)))),
+            Some(client) => drop(tasks::spawn(tunnel(client, hyper::upgrade::on(&mut response)))),
             None => headers::remove_hop_by_hop(response.headers_mut()),
         }
         let status = response.status();

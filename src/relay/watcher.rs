@@ -11,6 +11,7 @@ use super::call_table::CallTable;
 use super::log_file::{LogFile, ROTATION_SIZE};
 use super::log_queue::LogQueue;
 use super::{LogOptions, RelayError, descriptors};
+use crate::net::tasks;
 
 /// How often the ages of open calls are checked.
 const TICK: Duration = Duration::from_millis(500);
@@ -51,7 +52,7 @@ impl Watcher {
     /// Drives `relay` to its end. Then reports the open calls as lost, and flushes the log.
     pub fn run(&self, relay: impl Future<Output = Result<u8, RelayError>>) -> Result<u8, RelayError> {
         let runtime = crate::net::local_runtime()?;
-        let ended = runtime.block_on(async {
+        let ended = tasks::block_on(&runtime, async {
             tokio::select! {
                 ended = relay => ended,
                 never = self.tick() => match never {},

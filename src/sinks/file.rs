@@ -38,8 +38,8 @@ mod created_files;
 mod file_set;
 mod manifest;
 mod mode;
-pub(crate) mod rotated_files;
-pub(crate) mod scope;
+pub mod rotated_files;
+pub mod scope;
 use file_set::FileSet;
 use mode::{FileMode, open};
 use rotated_files::{EarlierRuns, RotatedFiles};
@@ -56,7 +56,7 @@ const SKIP_EXPIRY_BYTES: u64 = 256 << 20;
 const ID_MEMBER_LEN: usize = r#""id":"""#.len() + 32;
 
 /// Parses the number that the setting `sequence` has added to a line.
-pub(crate) fn parse_sequence(line: &[u8]) -> Option<u64> {
+pub fn parse_sequence(line: &[u8]) -> Option<u64> {
     let head = &line[..line.len().checked_sub(ID_MEMBER_LEN + ",}".len())?];
     let (key, number) = head.split_at(memchr::memrchr(b':', head)?);
     key.strip_suffix(b"\"")?.strip_suffix(SEQUENCE_KEY.as_bytes())?;

@@ -32,6 +32,7 @@ use crate::config::units::Size;
 use crate::config::{Diags, Settings, secret_masking};
 use crate::event::{BoxFuture, Event, EventId, EventKey, NO_TIME, Nanos, Schema, unix_now};
 use crate::net::kafka::{BrokerOutage, TokenSource, client_config, describe_cluster};
+use crate::net::tasks;
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::RequestBody;
 use crate::output::kafka_cluster::{ClusterSettings, help_for_option};
@@ -310,7 +311,7 @@ impl KafkaSink {
         }
         drop(session);
         // Dropping blocks until librdkafka's threads exit.
-        tokio::task::spawn_blocking(move || drop(old));
+        tasks::spawn_blocking(move || drop(old));
     }
 
     /// Reduces the batch size if a broker rejected batches as too large. Returns whether it changed.
@@ -668,7 +669,7 @@ impl NetworkSink for KafkaSink {
     fn probe(&self) -> BoxFuture<'_, Result<String, RequestError>> {
         Box::pin(async move {
             let producer = self.session()?.producer.clone();
-            let task = tokio::task::spawn_blocking(move || {
+            let task = tasks::spawn_blocking(move || {
                 describe_cluster(producer.handle.client()).map_err(|error| producer.outage.explain(&error))
             });
             Ok(task.await.map_err(|error| RequestError::unreachable(&error))??)
@@ -679,7 +680,7 @@ impl NetworkSink for KafkaSink {
         let session = self.session.lock().unwrap_or_else(|e| e.into_inner()).take();
         Box::pin(async move {
             // Dropping blocks until librdkafka's threads exit.
-            drop(tokio::task::spawn_blocking(move || drop(session)).await);
+            drop(tasks::spawn_blocking(move || drop(session)).await);
         })
     }
 }

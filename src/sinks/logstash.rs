@@ -20,6 +20,7 @@ use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::{HttpVersion, RequestBody, TlsSettings, tls};
 use crate::output::network_sink::{NetworkSink, Request, RequestError, SinkResponse};
 use crate::output::{AnySink, Chunk, FrameResult, SendError, SinkKind, beats};
+use crate::sorting::SharedSort as _;
 use crate::text::event_fields::check_time_is_kept;
 
 mod protocol;
@@ -161,7 +162,7 @@ impl Logstash {
         if self.settings.balance {
             hosts.rotate_left(self.next.fetch_add(1, Ordering::Relaxed) % self.hosts.len());
         }
-        hosts.sort_by_cached_key(|host| host.pool().failed_at.filter(|at| at.elapsed() < FAILED_HOST_DELAY));
+        hosts.shared_sort_by_key(|host| host.pool().failed_at.filter(|at| at.elapsed() < FAILED_HOST_DELAY));
         hosts
     }
 

@@ -17,6 +17,7 @@ use crate::config::units;
 use crate::config::{Diags, Settings};
 use crate::event::BoxFuture;
 use crate::metrics::{ExpositionFormat, MetricsSnapshot};
+use crate::net::tasks;
 
 use crate::net::http_server::{
     Handler, HttpServer, ServerRequest, ServerResponse, full, get_only, text_response,
@@ -92,7 +93,7 @@ impl MetricSink for Prometheus {
         listener.set_nonblocking(true).map_err(failed)?;
         let listener = TcpListener::from_std(listener).map_err(failed)?;
         let (stop, stopped) = watch::channel(false);
-        let server = tokio::spawn(HttpServer::for_scrapers(self.page.clone()).serve(listener, stopped));
+        let server = tasks::spawn(HttpServer::for_scrapers(self.page.clone()).serve(listener, stopped));
         *self.server.lock().unwrap_or_else(PoisonError::into_inner) = Some((stop, server));
         tracing::info!("metrics are at http://{}{}", self.listen, self.page.path);
         Ok(())

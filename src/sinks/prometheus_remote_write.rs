@@ -25,6 +25,8 @@ use crate::config::units::Interval;
 use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, Nanos, unix_now};
 use crate::metrics::{MetricLabel, MetricsSnapshot, is_label_name, remote_write};
+use crate::net::tasks;
+use crate::sorting::IntoMap as _;
 
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::{ConnectionSettings, EndpointAddress, HttpClient, SHORT_RESPONSE_LIMIT};
@@ -104,7 +106,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     }
     let server = server.filter(|_| valid)?;
     let host = hostname::get().unwrap_or_default().to_string_lossy().into_owned();
-    let mut labels = BTreeMap::from([("instance".to_owned(), host), ("job".to_owned(), "mcpp".to_owned())]);
+    let mut labels = [("instance".to_owned(), host), ("job".to_owned(), "mcpp".to_owned())].into_map();
     labels.extend(settings.labels);
     let writer = SampleWriter {
         server,
@@ -179,7 +181,7 @@ impl MetricSink for RemoteWrite {
 
     fn open(&self) -> Result<(), SendError> {
         let (stop, stopped) = watch::channel(false);
-        let task = tokio::spawn(self.writer.clone().run(stopped));
+        let task = tasks::spawn(self.writer.clone().run(stopped));
         *self.task.lock().unwrap_or_else(PoisonError::into_inner) = Some((stop, task));
         Ok(())
     }

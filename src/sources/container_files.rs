@@ -33,6 +33,7 @@ use crate::input::path_patterns::{PathPatterns, longest, validate_line_limit};
 use crate::input::{
     RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, add_pod_fields, text_schema,
 };
+use crate::net::tasks;
 use crate::telemetry::read_counters::GapCause;
 use crate::wording::count;
 use lost_runs::RunNumbers;
@@ -264,7 +265,7 @@ impl Source for ContainerFiles {
                 let logs = Box::new(ContainerLogs::new(*self, pods, sender.clone()));
                 file_reader::run(logs, &patterns, longest, &sender, mode, shutdown, &handle)
             };
-            match tokio::task::spawn_blocking(task).await {
+            match tasks::spawn_blocking(task).await {
                 Ok(result) => result,
                 Err(error) => std::panic::resume_unwind(error.into_panic()),
             }

@@ -22,6 +22,7 @@ use crate::input::exports::UnwrappedFiles;
 use crate::input::file_reader::{self, FilePosition, FileTarget, PathsProvider, ReadOptions};
 use crate::input::path_patterns::{PathPatterns, longest, validate_line_limit};
 use crate::input::{RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, text_schema};
+use crate::net::tasks;
 use crate::platform::desktop::server_of_log;
 
 /// Entry in the list of source kinds.
@@ -163,7 +164,7 @@ impl Source for FileSource {
                 }
                 file_reader::run(Box::new(finder), &patterns, longest, &sender, mode, shutdown, &handle)
             };
-            match tokio::task::spawn_blocking(task).await {
+            match tasks::spawn_blocking(task).await {
                 Ok(result) => result,
                 Err(error) => std::panic::resume_unwind(error.into_panic()),
             }

@@ -25,6 +25,7 @@ use crate::input::decode::template_of;
 use crate::input::path_patterns::{longest, validate_line_limit};
 use crate::input::{RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, stream_schema};
 use crate::net::kafka::client_config;
+use crate::net::tasks;
 use crate::output::kafka_cluster::{ClusterSettings, help_for_option};
 use connection::ConsumerConfig;
 
@@ -169,7 +170,7 @@ impl Source for Kafka {
     fn probe(&self) -> Option<BoxFuture<'static, Result<String, String>>> {
         let (config, topic) = (self.config.current(), self.settings.topics[0].clone());
         Some(Box::pin(async move {
-            let task = tokio::task::spawn_blocking(move || connection::probe(&config, &topic));
+            let task = tasks::spawn_blocking(move || connection::probe(&config, &topic));
             task.await.map_err(|error| error.to_string())?
         }))
     }
@@ -181,7 +182,7 @@ impl Source for Kafka {
         shutdown: Shutdown,
     ) -> BoxFuture<'static, Result<(), SourceError>> {
         Box::pin(async move {
-            match tokio::task::spawn_blocking(move || self.read(sender, mode, shutdown)).await {
+            match tasks::spawn_blocking(move || self.read(sender, mode, shutdown)).await {
                 Ok(result) => result,
                 Err(error) => std::panic::resume_unwind(error.into_panic()),
             }

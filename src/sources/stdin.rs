@@ -31,6 +31,7 @@ use crate::input::{
     stream_schema,
 };
 use crate::lexer::date_order::DateOrders;
+use crate::net::tasks;
 
 mod unwrapping;
 
@@ -113,7 +114,7 @@ impl Source for Stdin {
         Box::pin(async move {
             let handle = Handle::current();
             let task = move || self.read(std::io::stdin(), sender, mode.live, &shutdown, &handle);
-            match tokio::task::spawn_blocking(task).await {
+            match tasks::spawn_blocking(task).await {
                 Ok(result) => result,
                 Err(error) => std::panic::resume_unwind(error.into_panic()),
             }

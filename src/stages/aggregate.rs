@@ -17,6 +17,7 @@ use crate::event::reducer::Reducer;
 use crate::event::{Batch, Field, FieldType, NO_TIME, Nanos, Presence, Row, RowFlags, SECOND, Schema};
 use crate::expr::field_refs::{self, FieldNames};
 use crate::skipping::{PushdownHint, StageLiterals};
+use crate::sorting::SharedSort as _;
 use std::sync::Arc;
 
 mod accumulator;
@@ -29,11 +30,11 @@ mod quantiles;
 mod settings;
 mod window;
 
-pub(crate) use accumulator::{Accumulator, AccumulatorKind};
+pub use accumulator::{Accumulator, AccumulatorKind};
 use deferred_events::DeferredEvents;
-pub(crate) use function::AggregateFunction;
+pub use function::AggregateFunction;
 use group_key::GroupKey;
-pub(crate) use group_key::{as_number, owned_value};
+pub use group_key::{as_number, owned_value};
 use late_events::{LatenessBound, LatenessBounds, min_bound};
 use settings::{AggregateSettings, LatePolicy};
 use window::{Window, WindowKind, WindowRules, Windows};
@@ -97,7 +98,7 @@ fn accumulators_for(columns: &[AggregateFunction]) -> Vec<(AccumulatorKind, Opti
         }
     }
     // Sorted so that the saved state does not depend on the output field names.
-    accumulators.sort_by_cached_key(|keep| format!("{keep:?}"));
+    accumulators.shared_sort_by_key(|keep| format!("{keep:?}"));
     accumulators
 }
 
@@ -397,7 +398,7 @@ impl Aggregator for Aggregate {
 
     fn take_late(&self, total: &mut OpenWindows) -> Vec<LateEvent> {
         let mut late = std::mem::take(&mut total.retained);
-        late.sort_by_key(|whole| (whole.event.timestamp, whole.id));
+        late.shared_sort_by_key(|whole| (whole.event.timestamp, whole.id));
         late
     }
 

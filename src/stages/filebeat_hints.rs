@@ -15,6 +15,7 @@ use super::{DynScan, Stage, StageKind, UNKNOWN};
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, DynStageState, EventKey, FlushReason, Nanos, Schema};
 use crate::skipping::{PushdownHint, RequiredLiterals};
+use crate::sorting::SharedSort as _;
 
 /// `filebeat_hints`. Only the plan can build it, because it has nested stages.
 pub const KIND: StageKind = StageKind {
@@ -115,7 +116,7 @@ impl DynScan for FilebeatHints {
                 Some((name.strip_prefix(&self.prefix)?.to_owned(), value.clone()))
             });
             let mut hints: Hints = hints.collect();
-            hints.sort();
+            hints.shared_sort();
             let chain = self.chain(hints, &batch.partition.name);
             let state = chain.stages.new_state();
             (chain, state)

@@ -26,6 +26,7 @@ use crate::event::{
 use crate::metrics::catalog::{MetricInfo, lookup};
 use crate::metrics::{CustomMetric, MetricFamily, MetricLabel, MetricValue, MetricsSnapshot, Series};
 use crate::skipping::{PushdownHint, StageLiterals};
+use crate::sorting::IntoMap as _;
 use crate::text::json_yaml::object;
 
 mod definition;
@@ -246,7 +247,7 @@ pub fn saved_tools(saved: &RawValue, is_wanted: impl Fn(&str) -> bool) -> Option
     let is_other = |key: &str, one: &DeploymentTools| {
         uses[&ServerId::from(key).name] > 1 && one.container_id().is_some_and(|id| !is_wanted(id))
     };
-    let others: BTreeMap<_, _> = counts.deployments.extract_if(.., |key, one| is_other(key, one)).collect();
+    let others = counts.deployments.extract_if(.., |key, one| is_other(key, one)).into_map();
     counts.relayed.retain(|key, _| !others.contains_key(key));
     counts.tables[0].retain(|key| values(key).next().is_none_or(|key| !others.contains_key(key)));
     Some(tools.snapshot(&counts))
@@ -427,9 +428,9 @@ impl Aggregator for Metrics {
         let deployments = total.deployments.iter().map(|(name, one)| (&**name, one.to_json()));
         let saved = object! {
             version: VERSION,
-            groups: BTreeMap::from_iter(groups),
-            deployments: BTreeMap::from_iter(deployments),
-            relayed: BTreeMap::from_iter(total.relayed.iter().map(|(name, counts)| (&**name, counts))),
+            groups: groups.into_map(),
+            deployments: deployments.into_map(),
+            relayed: total.relayed.iter().map(|(name, counts)| (&**name, counts)).into_map(),
             sifted: self.filtered.load(Ordering::Relaxed),
         };
         to_raw_value(&saved).expect("all map keys are texts")

@@ -13,6 +13,7 @@ use crate::output::metric_sink::MetricSink;
 use crate::output::network_sink::{NetworkSink, Request};
 use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, SendError, Sink};
 use crate::plan::{Branch, Plan};
+use crate::sorting::IntoMap as _;
 use crate::text::ndjson;
 
 /// The key of an event as its sink encodes it.
@@ -120,7 +121,7 @@ fn to_members(event: &Event<'_>) -> CapturedEvent {
     members
         .into_iter()
         .map(|(key, raw)| (key, serde_json::from_str(raw.get()).unwrap_or_else(|_| Value::from(raw.get()))))
-        .collect()
+        .into_members()
 }
 
 /// Adds an event's body and routing. The error is the reason for a dead letter.

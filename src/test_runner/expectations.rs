@@ -11,6 +11,7 @@ use crate::event::field::KNOWN;
 use crate::metrics::ExpositionFormat;
 use crate::output::AnySink;
 use crate::plan::Branch;
+use crate::sorting::{IntoMap as _, SharedSort as _};
 
 /// Maximum number of differences shown per list, and of series shown per metric.
 const MAX_SHOWN: usize = 10;
@@ -79,7 +80,7 @@ pub(super) fn compare(
             });
         found.extend(differences.take(MAX_SHOWN));
     }
-    found.sort_by_key(|mismatch| mismatch.offset);
+    found.shared_sort_by_key(|mismatch| mismatch.offset);
     found
 }
 
@@ -135,7 +136,7 @@ impl EventList<'_> {
 
 fn to_fields(expected: &ExpectedEvent) -> Map<String, Value> {
     match expected {
-        ExpectedEvent::Message(text) => Map::from_iter([("message".to_owned(), Value::from(text.as_str()))]),
+        ExpectedEvent::Message(text) => [("message".to_owned(), Value::from(text.as_str()))].into_members(),
         ExpectedEvent::Fields(fields) => fields.clone(),
     }
 }

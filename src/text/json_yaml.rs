@@ -11,6 +11,7 @@ const SERIALISABLE: &str = "keys are strings and raw values are JSON";
 
 /// Declares and fills an anonymous struct that derives `Serialize` and omits its `None` fields. Fields take serde's
 /// attributes.
+#[macro_export]
 macro_rules! object {
     ($($(#[$attribute:meta])* $key:ident: $value:expr),+ $(,)?) => {{
         #[allow(non_camel_case_types, reason = "each field's type is named after the field")]
@@ -24,7 +25,7 @@ macro_rules! object {
         object
     }};
 }
-pub(crate) use object;
+pub use object;
 
 /// Whether a value serialises as `null`. Any longer value stops at the end of the buffer.
 pub fn is_null(value: &impl Serialize) -> bool {

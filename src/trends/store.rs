@@ -13,6 +13,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::sample::{TrendSample, format_time, parse_time};
+use crate::sorting::SharedSort as _;
 
 /// Sampling interval in seconds. Sample times are multiples of it.
 pub const STEP: i64 = 60;
@@ -68,7 +69,7 @@ fn prune(dir: &Path, first: &Path, max_bytes: u64) -> io::Result<()> {
             files.push((entry.path(), entry.metadata()?.len()));
         }
     }
-    files.sort();
+    files.shared_sort();
     let mut total: u64 = files.iter().map(|(_, size)| size).sum();
     for (path, size) in files {
         if total <= max_bytes && *path >= *first {

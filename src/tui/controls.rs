@@ -19,6 +19,7 @@ use crate::event::{Nanos, nanos};
 use crate::fleet::snapshot::live::{ContainerRequest, Operation};
 use crate::fleet::snapshot::log_excerpt::LineKey;
 use crate::fleet::snapshot::{EntryKey, EntryState, Fleet, FleetEntry, ServerSummary};
+use crate::sorting::SharedSort as _;
 
 const NOTICE_TIME: Duration = Duration::from_secs(5);
 const MAX_INPUT_CHARS: usize = 100;
@@ -197,7 +198,7 @@ impl Controls {
             };
             let figure = |row: &ListRow<'_>| self.order.figure((*row)?.server.as_ref()?);
             let mut rows = Vec::from_iter(fleet.entries.iter().filter(matches).map(Some));
-            rows.sort_by(|a, b| figure(b).unwrap_or(-1.0).total_cmp(&figure(a).unwrap_or(-1.0)));
+            rows.shared_sort_by(|a, b| figure(b).unwrap_or(-1.0).total_cmp(&figure(a).unwrap_or(-1.0)));
             return rows;
         }
         if self.has_room && self.is_unfolded.is_none() {

@@ -14,6 +14,8 @@ use ratatui::style::Color;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 
+use crate::net::tasks;
+
 /// Enables the alternate screen, mouse buttons and bracketed paste, and disables line wrapping. crossterm's mouse mode
 /// would also report every movement.
 const ENTER: &str = "\x1b[?1049h\x1b[?1000h\x1b[?1006h\x1b[?2004h\x1b[?7l";
@@ -109,7 +111,7 @@ fn forward_signals(sender: &mpsc::Sender<ScreenEvent>) -> io::Result<()> {
     for kind in [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup(), SignalKind::quit()] {
         let (mut signals, sender) = (signal(kind)?, sender.clone());
         let ending = if kind == SignalKind::interrupt() { Ending::Interrupted } else { Ending::Quit };
-        tokio::spawn(async move {
+        tasks::spawn(async move {
             signals.recv().await;
             drop(sender.send(ScreenEvent::Ended(ending)).await);
         });

@@ -7,6 +7,7 @@ use crate::activity::counts::{Emitter, MAX_TOOLS, Occurrences, OpenCalls, Servic
 use crate::activity::log_counts::LogCounts;
 use crate::alerts::alert::Alert;
 use crate::alerts::status::{MonitorFiles, MonitorStatus, monitor_dir};
+use crate::engine_watch::EngineState;
 use crate::event::pod::NAMESPACE_LABEL;
 use crate::event::{DAY, MINUTE, Nanos, SECOND};
 use crate::fleet::monitors;
@@ -15,9 +16,8 @@ use crate::fleet::snapshot::calls::{MAX_TOOL_ROWS, ToolReport};
 use crate::fleet::snapshot::feed::{EngineFeed, FeedUpdate, MAX_REMOVED_CONTAINERS};
 use crate::fleet::snapshot::log_excerpt::{LogExcerpt, PART_LINES};
 use crate::fleet::snapshot::log_line::{LineKind, LogLine, LogStore as _};
-use crate::fleet::watch::EngineState;
-use crate::health::testing::{self, NOW};
 use crate::health::{EnginePoll, HealthSettings, HealthState};
+use crate::health_testing::{self as testing, NOW};
 use crate::platform::deployment::ContainerState;
 use crate::platform::resource_usage::Usage;
 use crate::platform::status_collector::DeploymentStatus;
@@ -399,7 +399,7 @@ fn a_long_name_leaves_room_for_the_answer() {
 }
 
 proptest::proptest! {
-    #![proptest_config(proptest::test_runner::Config { cases: 400, ..crate::lexer::seeded() })]
+    #![proptest_config(proptest::test_runner::Config { cases: 400, failure_persistence: None, ..Default::default() })]
 
     #[test]
     fn any_keys_at_any_size_draw_only_text(keys in "[jkgG olstdzR/?\n]{1,5}", width in 0..170u16, height in 0..40u16) {

@@ -13,6 +13,7 @@ use crate::config::Interval;
 use crate::config::web::Permission;
 use crate::event::nanos;
 use crate::fleet::snapshot::live::{ChangeError, ContainerRequest, Operation};
+use crate::net::tasks;
 use crate::text::human::blank_controls;
 
 /// The changes that one request may make.
@@ -42,7 +43,7 @@ impl Changes<'_> {
                 .map(|request| live.send(request))
         };
         // A closed tab must neither interrupt a restart nor keep it out of the log.
-        let change = tokio::spawn(async move { finish(async { sent?.await }.await, &user) });
+        let change = tasks::spawn(async move { finish(async { sent?.await }.await, &user) });
         change.await.map_err(Problem::unavailable)?
     }
 

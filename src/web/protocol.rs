@@ -1,6 +1,6 @@
 //! The responses under `api/`. An unknown value is absent, never 0.
 //!
-//! `MCPP_BLESS=1 tests/run --lib web::protocol` generates `web/dashboard/protocol.ts` from these types.
+//! `MCPP_BLESS=1 tests/run --bins web::protocol` generates `web/dashboard/protocol.ts` from these types.
 
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -68,7 +68,7 @@ responses! {
         /// The name that a sign-in proxy gives.
         user: Option<String>,
         /// `restart` includes stopping.
-        allow: Vec<Permission>,
+        allow: Vec<Permission> as "Array<Permission>",
         history: HistoryKind,
         /// False if all servers forward their lines, and for files.
         has_engines: bool,
@@ -368,7 +368,7 @@ mod tests {
     use super::*;
     use crate::web::problem::Problem;
 
-    const HEAD: &str = "// The responses under `api/`, from src/web/protocol.rs: MCPP_BLESS=1 tests/run --lib web::protocol\n\n\
+    const HEAD: &str = "// The responses under `api/`, from src/web/protocol.rs: MCPP_BLESS=1 tests/run --bins web::protocol\n\n\
                         import type { PageData } from \"../shared/data\";\n";
 
     pub(super) fn declare<T: TS>() -> String {
@@ -376,9 +376,16 @@ mod tests {
         format!("\n{}export {}\n", T::docs().unwrap_or_default(), T::decl(&config).replace(" \n", "\n"))
     }
 
+    /// The library's types derive nothing for the binary's tests.
+    fn declare_permission() -> String {
+        let all = <Permission as clap::ValueEnum>::value_variants();
+        let names: Vec<_> = all.iter().map(|one| serde_json::to_string(one).unwrap()).collect();
+        format!("\n/**\n * A kind of change.\n */\nexport type Permission = {};\n", names.join(" | "))
+    }
+
     #[test]
     fn the_pages_declarations_are_those_of_the_responses() {
-        let others = [declare::<Timestamp>(), declare::<Permission>(), declare::<Problem>()];
+        let others = [declare::<Timestamp>(), declare_permission(), declare::<Problem>()];
         let expected = [HEAD, &others.concat(), &declarations().concat()].concat();
 
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/web/dashboard/protocol.ts");

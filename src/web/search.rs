@@ -25,6 +25,7 @@ use crate::event::Event;
 use crate::event::time_resolution::DefaultZone;
 use crate::expr::{EvalScratch, Expr};
 use crate::skipping::SearchTerms;
+use crate::sorting::SharedSort as _;
 use clause::{Clause, Phrase};
 use line_text::LineText;
 use pasted::Pasted;
@@ -173,7 +174,7 @@ impl Search {
             places.extend(self.clause.iter().flat_map(Clause::finders).flat_map(find));
         }
 
-        places.sort_by_key(|place| place.start);
+        places.shared_sort_by_key(|place| place.start);
         places.dedup_by(|next, kept| {
             let overlaps = next.start <= kept.end;
             if overlaps {

@@ -7,12 +7,16 @@ use crate::harness::mcpp;
 /// The lines of a screen with 100 columns.
 const SCREEN: usize = 52;
 
-/// The words of every command below `command`.
-fn paths(command: &clap::Command) -> Vec<Vec<String>> {
-    let below = command
-        .get_subcommands()
-        .flat_map(|one| paths(one).into_iter().map(|rest| [vec![one.get_name().to_owned()], rest].concat()));
-    [Vec::new()].into_iter().chain(below).collect()
+/// The words of every command. The completions for Elvish have a line `&'mcpp;dlq;list'= {` for each.
+fn paths() -> Vec<Vec<String>> {
+    let script = mcpp(["completions", "elvish"]).output().assert_code(0);
+    let paths =
+        script.text().lines().filter_map(|line| line.trim().strip_prefix("&'mcpp")?.strip_suffix("'= {"));
+    let paths = paths.map(|path| Vec::from_iter(path.split(';').skip(1).map(str::to_owned)));
+    let paths: Vec<_> = paths.filter(|words| !words.iter().any(|word| word == "help")).collect();
+
+    assert!(paths.len() > 40, "{paths:?}");
+    paths
 }
 
 fn help(words: &[String], flag: &str) -> String {
@@ -23,7 +27,7 @@ fn help(words: &[String], flag: &str) -> String {
 #[test]
 fn help_texts_match_their_snapshots() {
     for (file, flag) in [("short.txt", "-h"), ("long.txt", "--help")] {
-        let texts = paths(&mcpp::cli::command()).into_iter().map(|words| {
+        let texts = paths().into_iter().map(|words| {
             let text: String =
                 help(&words, flag).lines().map(|line| line.trim_end().to_owned() + "\n").collect();
             format!("$ {} {flag}\n{text}\n", [vec!["mcpp".to_owned()], words].concat().join(" "))
@@ -41,7 +45,7 @@ fn help_texts_match_their_snapshots() {
 
 #[test]
 fn short_help_fits_a_screen_and_the_help_command_has_the_rest() {
-    for words in paths(&mcpp::cli::command()) {
+    for words in paths() {
         let (short, long) = (help(&words, "-h"), help(&words, "--help"));
         assert!(short.lines().count() <= SCREEN && !short.contains("[env:"), "{short}");
         let by_command = mcpp(["help"]).args(&words).env("COLUMNS", "100").output().assert_code(0);
@@ -56,7 +60,6 @@ fn short_help_fits_a_screen_and_the_help_command_has_the_rest() {
 #[test]
 #[ignore = "needs docker"]
 fn commands_with_several_targets_share_the_selection_flags() {
-    let root = mcpp::cli::command();
     for name in [
         "logs",
         "analyze",
@@ -70,8 +73,10 @@ fn commands_with_several_targets_share_the_selection_flags() {
         "stop",
         "backup",
     ] {
+        let text = help(&[name.to_owned()], "--help");
+        let flag_lines = text.lines().map(str::trim_start).filter(|line| line.starts_with('-'));
         let longs: Vec<_> =
-            root.find_subcommand(name).unwrap().get_arguments().filter_map(clap::Arg::get_long).collect();
+            flag_lines.filter_map(|line| line.split_once("--")?.1.split(' ').next()).collect();
         assert!(
             ["all", "label", "project", "host", "backend"].iter().all(|flag| longs.contains(flag)),
             "{name}: {longs:?}"

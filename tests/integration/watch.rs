@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
+use mcpp::engine_watch::{EngineWatch, WatchSettings};
 use mcpp::event::unix_now;
-use mcpp::fleet::watch::{EngineWatch, WatchSettings};
 use mcpp::health::EnginePoll;
 use mcpp::platform::discovery::EngineChoice;
 use serde_json::json;

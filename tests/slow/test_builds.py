@@ -21,7 +21,8 @@ class Builds(Case):
     def test_rustdoc_has_no_warning(self) -> None:
         flags = "-D warnings -A rustdoc::private-intra-doc-links"
         # --examples selects no target, but enables the features that the tests' dependencies add to shared crates.
-        build("cargo", "doc", "--locked", "--no-deps", "--document-private-items", "--lib", "--examples", RUSTDOCFLAGS=flags)
+        for target in ("--lib", "--bins"):
+            build("cargo", "doc", "--locked", "--no-deps", "--document-private-items", target, "--examples", RUSTDOCFLAGS=flags)
 
     def test_the_crate_file_compiles_without_kafka(self) -> None:
         version = tomllib.loads((ROOT / "Cargo.toml").read_text())["package"]["version"]

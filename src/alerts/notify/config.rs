@@ -4,12 +4,13 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::alerts::alert::{Alert, Labels};
+use crate::alerts::alert::Alert;
 use crate::config::document::NodeValue;
 use crate::config::renewal::{OwnedSettings, Renewable};
 use crate::config::{Diags, Interval, Settings, suggest};
 use crate::event::unix_now;
 use crate::output::network_sink::RequestError;
+use crate::sorting::{IntoMap as _, SharedSort as _};
 
 use super::channel::body_template::BodyTemplate;
 use super::channel::email::{Email, MailServer};
@@ -335,7 +336,7 @@ impl NotifyConfig {
         // A receiver with an error of its own still counts as defined.
         let mut names = self.receiver_names();
         names.extend(given.receivers.keys().map(String::as_str));
-        names.sort_unstable();
+        names.shared_sort();
         names.dedup();
         for (index, route) in given.routes.iter().enumerate() {
             let index = index.to_string();
@@ -495,9 +496,8 @@ fn check_spelling(noun: &str, word: &str, usual: &[&str], range: Range<usize>, d
 }
 
 fn test_alert() -> Alert {
-    let pairs = |pairs: [(&str, &str); 3]| {
-        Labels::from(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())))
-    };
+    let pairs =
+        |pairs: [(&str, &str); 3]| pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).into_map();
     let host =
         hostname::get().map_or_else(|_| "unknown".to_owned(), |name| name.to_string_lossy().into_owned());
     Alert {

@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::alerts::alert::{Alert, Labels};
 use crate::config::Interval;
 use crate::event::{MINUTE, Nanos, SECOND, nanos};
+use crate::sorting::{IntoMap as _, SharedSort as _};
 
 use super::notification::{Notification, NotificationKind, NotifiedAlert, incident_key};
 use super::settings::GroupingSettings;
@@ -87,7 +88,7 @@ impl Grouping {
             ["deployment", "template", "alertname"].into_iter().find(|name| labels.contains_key(*name));
         let server = server.into_iter().chain(["team"]).filter(|_| self.pages);
         let names = self.by.iter().map(String::as_str).chain(server);
-        names.filter_map(|name| Some((name.to_owned(), labels.get(name)?.clone()))).collect()
+        names.filter_map(|name| Some((name.to_owned(), labels.get(name)?.clone()))).into_map()
     }
 
     /// When a group's next message is due.
@@ -197,7 +198,11 @@ impl Dispatcher {
         Dispatcher {
             receiver: receiver.to_owned(),
             grouping,
-            alerts: state.alerts.into_iter().map(|tracked| (tracked.alert.labels.clone(), tracked)).collect(),
+            alerts: state
+                .alerts
+                .into_iter()
+                .map(|tracked| (tracked.alert.labels.clone(), tracked))
+                .into_map(),
             intent: state.intent,
             is_current: false,
             has_unsaved_changes: false,
@@ -221,8 +226,8 @@ impl Dispatcher {
     pub fn update<'a>(&mut self, now: Nanos, alerts: impl Iterator<Item = &'a Alert>) {
         let mut alerts: Vec<&Alert> = alerts.collect();
         // Among equal labels the firing alert wins, or else the one that ended last.
-        alerts.sort_by_key(|alert| alert.ends_at.unwrap_or(Nanos::MAX));
-        let mut given: BTreeMap<_, _> = alerts.into_iter().map(|alert| (&alert.labels, alert)).collect();
+        alerts.shared_sort_by_key(|alert| alert.ends_at.unwrap_or(Nanos::MAX));
+        let mut given = alerts.into_iter().map(|alert| (&alert.labels, alert)).into_map();
         for (labels, tracked) in &mut self.alerts {
             let kind = tracked.kind();
             match given.remove(labels) {
@@ -336,7 +341,7 @@ impl Dispatcher {
             due.into_iter().min_by_key(|(_, group)| self.grouping.due_at(group))?
         };
         let mut alerts: Vec<_> = members.iter().map(|tracked| tracked.to_notified()).collect();
-        alerts.sort_by_key(|entry| (entry.kind, !entry.alert.is_critical(), entry.alert.starts_at));
+        alerts.shared_sort_by_key(|entry| (entry.kind, !entry.alert.is_critical(), entry.alert.starts_at));
         let kind = alerts.first()?.kind;
         let mut closed: BTreeSet<_> = members.iter().filter_map(|tracked| tracked.incident.clone()).collect();
         if kind != NotificationKind::Reminder {

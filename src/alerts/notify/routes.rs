@@ -1,8 +1,7 @@
 //! Routes: which receivers get an alert.
 
-use std::collections::BTreeMap;
-
 use crate::alerts::alert::{Alert, Labels};
+use crate::sorting::IntoMap as _;
 
 use super::settings::{RouteSettings, TextOrList};
 
@@ -17,7 +16,7 @@ impl Routes {
             return;
         }
         let critical = ("severity".to_owned(), TextOrList::Text("critical".to_owned()));
-        let labels = BTreeMap::from_iter(only_critical.then_some(critical));
+        let labels = only_critical.then_some(critical).into_map();
         self.0
             .insert(0, RouteSettings { labels, to: TextOrList::Text(receiver.to_owned()), continues: true });
     }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::alerts::alert::Alert;
 use crate::event::Nanos;
+use crate::sorting::SharedSort as _;
 
 use super::channel::Channel;
 use super::config::NotifyConfig;
@@ -58,7 +59,7 @@ impl Simulation {
             receiver.dispatcher.silence(now, silences);
             receiver.deliver(now, &mut sent);
         }
-        sent.sort_by_key(|notification| notification.at);
+        sent.shared_sort_by_key(|notification| notification.at);
         sent
     }
 }

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::event::{Nanos, unix_now};
 use crate::output::network_sink::RequestError;
+use crate::sorting::SharedSort as _;
 
 use super::state_file;
 
@@ -26,7 +27,7 @@ pub struct ReceiverStatus {
 pub fn read_receiver_status(state_dir: &Path) -> Vec<ReceiverStatus> {
     let mut all: Vec<ReceiverStatus> =
         status_files(state_dir).filter_map(|path| state_file::read(&path).ok()?).collect();
-    all.sort_by(|a, b| a.name.cmp(&b.name));
+    all.shared_sort_by(|a, b| a.name.cmp(&b.name));
     all
 }
 

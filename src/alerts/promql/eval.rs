@@ -13,6 +13,7 @@ use crate::alerts::alert::Labels;
 use crate::alerts::label_set::LabelSet;
 use crate::alerts::series_store::{Millis, SeriesStore, StoredSeries, before};
 use crate::event::ServerId;
+use crate::sorting::SharedSort as _;
 
 /// Limit on the samples that one evaluation reads from ranges: the default of Prometheus.
 pub const MAX_SAMPLES: usize = 50_000_000;
@@ -132,7 +133,7 @@ fn aggregate(aggregator: Aggregator, grouping: &Grouping, parameter: f64, input:
             result.push((key, statistic.of(&values, parameter)));
             continue;
         }
-        members.sort_by(|(_, a), (_, b)| {
+        members.shared_sort_by(|(_, a), (_, b)| {
             let order = if matches!(aggregator, Aggregator::Top) { b.total_cmp(a) } else { a.total_cmp(b) };
             a.is_nan().cmp(&b.is_nan()).then(order)
         });

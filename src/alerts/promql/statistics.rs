@@ -1,5 +1,7 @@
 //! The statistics behind aggregations, `*_over_time` and `histogram_quantile`.
 
+use crate::sorting::SharedSort as _;
+
 /// A value and the number of samples that have it.
 pub type Weighted = (f64, usize);
 
@@ -64,7 +66,7 @@ fn invalid_quantile(q: f64) -> Option<f64> {
 /// Interpolates between the two nearest ranks. NaN sorts first.
 fn quantile(q: f64, values: &[Weighted]) -> f64 {
     let mut sorted = values.to_vec();
-    sorted.sort_by(|(a, _), (b, _)| b.is_nan().cmp(&a.is_nan()).then(a.total_cmp(b)));
+    sorted.shared_sort_by(|(a, _), (b, _)| b.is_nan().cmp(&a.is_nan()).then(a.total_cmp(b)));
     let value_at = |rank: usize| {
         let mut seen = 0;
         let found = sorted.iter().find(|(_, weight)| {
@@ -82,7 +84,7 @@ pub fn bucket_quantile(q: f64, mut buckets: Vec<(f64, f64)>) -> f64 {
     if let Some(result) = invalid_quantile(q) {
         return result;
     }
-    buckets.sort_by(|a, b| a.0.total_cmp(&b.0));
+    buckets.shared_sort_by(|a, b| a.0.total_cmp(&b.0));
     // Extrapolation can give a bucket a lower rate than the one below it.
     let mut total = 0.0;
     for (_, count) in &mut buckets {

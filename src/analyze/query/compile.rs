@@ -20,7 +20,7 @@ use crate::event::time_resolution::DefaultZone;
 use crate::event::{Field, FieldType, Presence, Schema, nanos};
 use crate::expr::{Expr, ExprError, ValueExpr};
 use crate::stages::aggregate::AggregateFunction;
-use crate::stages::fields::field_writer::read_only_reason;
+use crate::stages::read_only_reason;
 use crate::stages::set;
 
 /// The columns of a whole record in a table and in CSV.

@@ -16,6 +16,7 @@ use super::spill::{CAN_SPILL, SpilledRows, is_full};
 use super::{MAX_GROUP_BYTES, QueryError, RowSink};
 use crate::event::{Batch, NO_TIME, Nanos, Value};
 use crate::reading::Period;
+use crate::sorting::SharedSort as _;
 use crate::stages::aggregate::{Accumulator, AccumulatorKind, AggregateFunction, as_number, owned_value};
 use crate::stages::aggregator::OwnedValue;
 use crate::telemetry::TimeExtent;
@@ -180,7 +181,7 @@ impl Stats {
             table.add(0, &[], self);
         }
         let mut numbers = Vec::from_iter(0..table.key_ends.len());
-        numbers.sort_by_cached_key(|number| {
+        numbers.shared_sort_by_key(|number| {
             let mut sort_key = Vec::new();
             self.write_sort_key(table.key(*number), &mut sort_key);
             sort_key

@@ -119,7 +119,7 @@ fn queries() -> impl Strategy<Value = String> {
 }
 
 proptest! {
-    #![proptest_config(crate::lexer::seeded())]
+    #![proptest_config(proptest::test_runner::Config { cases: 2_000, failure_persistence: None, ..Default::default() })]
 
     #[test]
     fn any_query_is_rejected_at_a_place_or_gives_a_valid_pipeline(text in queries()) {

@@ -18,7 +18,7 @@ use crate::lexer::json::members;
 use crate::plan::file_kind::FileKind;
 use crate::plan::files::read_file;
 use crate::reading::arguments::Subject;
-use crate::stages::fields::key_aliases::field_for_key;
+use crate::stages::field_for_key;
 
 const EXAMPLES: &str = "\
 Examples:

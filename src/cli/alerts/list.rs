@@ -12,6 +12,7 @@ use crate::cli::deployments::DeploymentFormat;
 use crate::cli::timeline::local_time;
 use crate::cli::{CommandResult, FAILED, existing_data_dir, fail, print, print_notice};
 use crate::event::{Nanos, time, unix_now};
+use crate::sorting::SharedSort as _;
 use crate::text::human;
 use crate::text::human::table::{self, TableCell};
 
@@ -54,7 +55,7 @@ pub(super) fn run(args: &AlertListArgs) -> CommandResult {
             listed.push(ListedAlert { alert, pipeline: &monitor.pipeline, state });
         }
     }
-    listed.sort_by_key(|one| (one.state, !one.alert.is_critical(), one.alert.starts_at));
+    listed.shared_sort_by_key(|one| (one.state, !one.alert.is_critical(), one.alert.starts_at));
     let printed = print(&match args.format {
         DeploymentFormat::Json => format!("{:#}\n", to_json(&listed, &monitors)),
         DeploymentFormat::Text => to_table(&listed, now),

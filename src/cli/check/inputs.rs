@@ -14,9 +14,11 @@ use crate::config::diagnostic::{Finding, Severity};
 use crate::config::pipeline_file::Component;
 use crate::config::report::Report;
 use crate::input::path_patterns::expand;
+use crate::net::tasks;
 use crate::plan::{CheckedPipeline, PlannedSource};
 use crate::platform::address::Address;
 use crate::platform::discovery::{self, Environment};
+use crate::sorting::SharedSort as _;
 use crate::sources::KINDS;
 use crate::sources::container_files::ContainerFilesSettings;
 use crate::sources::file::FileSettings;
@@ -55,7 +57,7 @@ pub(super) fn add_warnings(checked: &mut CheckedPipeline, connect: bool) {
         finding.message = report.secrets.mask(&finding.message);
     }
     report.findings.extend(found);
-    report.findings.sort_by_key(|finding| finding.range.start);
+    report.findings.shared_sort_by_key(|finding| finding.range.start);
 }
 
 /// For each source whose paths are all inaccessible, returns its name and the first missing or unreadable directory.
@@ -226,7 +228,7 @@ fn container_warning(planned: &PlannedSource, range: Range<usize>, connect: bool
         })
     };
     let runtime = crate::net::local_runtime().ok()?;
-    let response = runtime.block_on(async {
+    let response = tasks::block_on(&runtime, async {
         let request = async {
             let backend =
                 crate::platform::backend::connect(wanted).await.map_err(|error| error.to_string())?;

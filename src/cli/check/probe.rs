@@ -8,6 +8,7 @@ use std::time::Duration;
 use futures_util::future::{join, join_all};
 use serde_json::{Value, json};
 
+use crate::net::tasks;
 use crate::output::AnySink;
 use crate::output::network_sink::NetworkSink;
 use crate::plan::Plan;
@@ -65,7 +66,7 @@ pub(super) fn probe(plan: &Plan) -> std::io::Result<Vec<ProbeResult>> {
         let result = probe_sink(remote.as_ref()).await;
         Some(ProbeResult { role: "sink", name: branch.name.clone(), kind: branch.kind, result })
     });
-    let (sources, sinks) = runtime.block_on(join(join_all(sources), join_all(sinks)));
+    let (sources, sinks) = tasks::block_on(&runtime, join(join_all(sources), join_all(sinks)));
     Ok(sources.into_iter().chain(sinks).flatten().collect())
 }
 

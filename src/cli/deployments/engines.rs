@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 
 use crate::cli::engine_flags::BackendKindFlags;
 use crate::cli::{CommandError, FAILED};
-use crate::fleet::watch::EngineState;
+use crate::engine_watch::EngineState;
 use crate::platform::address::Address;
 use crate::platform::discovery::EngineChoice;
 use crate::platform::select::ResolvedSelection;

@@ -5,6 +5,7 @@ use std::io::IsTerminal as _;
 use super::engines::{ListedEngine, all_containers};
 use crate::platform::select::{self, ResolvedSelection};
 use crate::platform::{Deployment, SharedBackend, mcp_detection};
+use crate::sorting::SharedSort as _;
 use crate::text::human::table::pairs;
 
 /// Maximum number of deployments listed in a hint.
@@ -69,7 +70,7 @@ fn table(rows: &[(&Deployment, bool)], suggestion: Suggestion) -> String {
         return "no running containers\n".to_owned();
     }
     let mut rows = rows.to_vec();
-    rows.sort_by_key(|(deployment, alike)| (!alike, deployment.scoped_name()));
+    rows.shared_sort_by_key(|(deployment, alike)| (!alike, deployment.scoped_name()));
     rows.dedup_by_key(|(deployment, _)| deployment.row_id());
     let backend =
         if rows.iter().any(|(one, _)| one.replica.is_some()) { " --backend kubernetes" } else { "" };

@@ -4,6 +4,7 @@ use indicatif::{ProgressBar, ProgressFinish};
 use tokio::sync::watch;
 
 use crate::cli::{CommandError, INTERRUPTED, fail, print_notice, progress, signals};
+use crate::net::tasks;
 use crate::reading::s3::{Download, ObjectNeed, download};
 
 /// Downloads the needed objects. Their files exist as long as the result.
@@ -18,7 +19,7 @@ pub(super) fn fetch(urls: &[String], need: ObjectNeed<'_>, is_quiet: bool) -> Re
     };
     let runtime =
         crate::net::local_runtime().map_err(|cause| fail(&format!("cannot start a runtime: {cause}")))?;
-    let fetched = runtime.block_on(async {
+    let fetched = tasks::block_on(&runtime, async {
         tokio::select! {
             fetched = download(urls, need, show) => Some(fetched),
             _ = stopped.changed() => None,

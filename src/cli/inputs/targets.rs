@@ -7,6 +7,7 @@ use super::{InputFlags, InputUse};
 use crate::cli::deployments::engines::{ListedEngine, all_containers};
 use crate::cli::deployments::hints::{MAX_LISTED, Suggestion, running_here};
 use crate::cli::{CommandError, DONE, FAILED, engine_flags, usage};
+use crate::net::tasks;
 use crate::platform::Deployment;
 use crate::platform::deployment::ContainerState;
 use crate::platform::select::{Selection, UnmatchedTarget};
@@ -21,7 +22,7 @@ pub(super) fn resolve(
     purpose: &InputUse,
 ) -> Result<Vec<Input>, CommandError> {
     let follows = purpose.extent == Extent::Follow;
-    engine_flags::runtime()?.block_on(async {
+    tasks::block_on(&engine_flags::runtime()?, async {
         let engines = flags.engine.list().await.map_err(|error| explain_paths(error, targets))?;
         let selection = Selection { allow_unmatched_globs: follows, ..flags.selection.to_named(targets) };
         if selection.is_empty() {

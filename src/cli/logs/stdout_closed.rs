@@ -6,6 +6,8 @@ use tokio::io::Interest;
 use tokio::net::unix::pipe::Sender;
 use tokio::sync::watch;
 
+use crate::net::tasks;
+
 /// Stops the run once the reader of standard output closes it.
 pub(in crate::cli) fn stop_when_closed(stop: watch::Sender<bool>) {
     let wait = async move {
@@ -19,6 +21,6 @@ pub(in crate::cli) fn stop_when_closed(stop: watch::Sender<bool>) {
     crate::cli::in_background(move || {
         let runtime = crate::net::local_runtime();
         // If polling fails, the next write detects the closed pipe.
-        drop(runtime.and_then(|runtime| runtime.block_on(wait)));
+        drop(runtime.and_then(|runtime| tasks::block_on(&runtime, wait)));
     });
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use crate::platform::Deployment;
 use crate::platform::select::{Selection, UnmatchedTarget};
+use crate::sorting::IntoMap as _;
 use crate::text::human;
 use crate::text::human::table::{TableCell, framed};
 
@@ -81,7 +82,7 @@ impl Trends {
             ..Deployment::default()
         };
         let by_name: BTreeMap<&str, Deployment> =
-            self.rows.values().map(|row| (&*row.deployment, to_deployment(row))).collect();
+            self.rows.values().map(|row| (&*row.deployment, to_deployment(row))).into_map();
         let candidates: Vec<Deployment> = by_name.into_values().collect();
         let choice = selection.resolve(&candidates).map_err(|misses| {
             let describe = |miss| match miss {

@@ -17,6 +17,7 @@ use crate::metrics::self_metrics::{self, ObservedPipeline};
 use crate::net::http_server::{
     Handler, HttpServer, ServerRequest, ServerResponse, get_only, response, text_response,
 };
+use crate::net::tasks;
 use crate::telemetry::account::{Component, Fault};
 
 /// The currently running pipelines.
@@ -32,11 +33,11 @@ pub fn serve(listen: SocketAddr, running: RunningPipelines) -> io::Result<Socket
     listener.set_nonblocking(true)?;
     let address = listener.local_addr()?;
     let runtime = crate::net::local_runtime()?;
-    let listener = runtime.block_on(async { tokio::net::TcpListener::from_std(listener) })?;
+    let listener = tasks::block_on(&runtime, async { tokio::net::TcpListener::from_std(listener) })?;
     let server = HttpServer::for_scrapers(Arc::new(Routes(running)));
     std::thread::Builder::new().name("api".to_owned()).spawn(move || {
         let (_never_sent, shutdown) = tokio::sync::watch::channel(false);
-        runtime.block_on(server.serve(listener, shutdown));
+        tasks::block_on(&runtime, server.serve(listener, shutdown));
     })?;
     Ok(address)
 }

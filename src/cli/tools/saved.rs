@@ -8,6 +8,7 @@ use crate::activity::tool_lists::{
     ChangeKind, DESCRIBING_MEMBERS, ToolChange, ToolDigest, ToolList, canonicalize,
 };
 use crate::cli::{CommandError, fail};
+use crate::sorting::SharedSort as _;
 use crate::text::json_yaml::{object, to_json};
 use crate::wording::count;
 
@@ -33,7 +34,7 @@ fn canonical(value: &Value) -> Value {
 /// Writes the tools with sorted names and keys, so that the file changes only with them.
 pub(super) fn save(path: &Path, tools: &[Value]) -> Result<(), CommandError> {
     let mut tools = Vec::from_iter(tools.iter().map(canonical));
-    tools.sort_by(|a, b| a["name"].as_str().cmp(&b["name"].as_str()));
+    tools.shared_sort_by(|a, b| a["name"].as_str().cmp(&b["name"].as_str()));
     std::fs::write(path, to_json(&object! { tools: tools }))
         .map_err(|cause| fail(&format!("cannot write {}: {cause}", path.display())))
 }

@@ -9,6 +9,7 @@ use std::ops::Range;
 use saphyr_parser::{Event, Parser, ScalarStyle, ScanError};
 
 use super::OffsetMap;
+use crate::sorting::IntoMap as _;
 
 /// Length of one `\uXXXX`.
 const ESCAPE_LEN: usize = 6;
@@ -58,7 +59,7 @@ fn surrogate_pairs(text: &str) -> TextEdits {
         let decoded = char::decode_utf16([unit(at)?, unit(at + ESCAPE_LEN)?]).next()?.ok()?;
         (is_escape && decoded.len_utf16() == 2).then(|| (at, (2 * ESCAPE_LEN, decoded.to_string())))
     };
-    text.match_indices("\\u").filter_map(pair).collect()
+    text.match_indices("\\u").filter_map(pair).into_map()
 }
 
 /// The locations of the non-ASCII scalars that are not in double quotes, in order.

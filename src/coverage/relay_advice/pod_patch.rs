@@ -5,7 +5,9 @@
 
 use serde_json::{Value, json};
 
-use super::{ContainerChange, MOUNT, MOUNTED_PROGRAM, OAUTH, ProxyPorts, UNKNOWN_COMMAND, complete_fix, shell_line};
+use super::{
+    ContainerChange, MOUNT, MOUNTED_PROGRAM, OAUTH, ProxyPorts, UNKNOWN_COMMAND, complete_fix, shell_line,
+};
 use crate::platform::replica::{Replica, Workload, restricted_security_context};
 use crate::platform::select::has_operator;
 use crate::stages::extract::program_catalog::{Fix, PasteTarget};

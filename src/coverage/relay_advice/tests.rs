@@ -132,12 +132,17 @@ fn secrets_in_the_command_are_masked() {
 fn each_form_of_the_mounted_mcpp_has_its_entry_point_and_first_step() {
     for (mounted_kind, entry_point, first_step) in [
         (MountedKind::Static, "/mcpp", None),
-        (MountedKind::MissingStatic, "/mcpp", Some("copy the mcpp of a Linux package to '/opt/my tools/mcpp'")),
+        (
+            MountedKind::MissingStatic,
+            "/mcpp",
+            Some("copy the mcpp of a Linux package to '/opt/my tools/mcpp'"),
+        ),
         (MountedKind::Bundle, "/mcpp/mcpp", None),
         (MountedKind::MissingBundle, "/mcpp/mcpp", Some("run `mcpp bundle`")),
     ] {
         let installation = Installation { mounted_kind, ..installation() };
-        let all = for_container(&shop(Vec::new()), &command(&[], &["a"]), &Evidence::default(), &installation);
+        let all =
+            for_container(&shop(Vec::new()), &command(&[], &["a"]), &Evidence::default(), &installation);
 
         assert!(all[0].snippet.contains(&format!(":/mcpp:ro' --entrypoint {entry_point} shop:1")), "{all:?}");
         assert!(all[1].snippet.contains(&format!("ENTRYPOINT [\"{entry_point}\", ")), "{all:?}");

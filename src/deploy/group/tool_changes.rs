@@ -9,6 +9,7 @@ use crate::event::{DAY, Nanos, unix_now};
 use crate::platform::Deployment;
 use crate::platform::mcp::{McpSession, ToolInfo, ToolListing};
 use crate::platform::probe::Prober;
+use crate::sorting::IntoMap as _;
 use crate::wording::count;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -30,7 +31,7 @@ pub(super) struct ToolCheck {
 
 /// The names of the tools that `new` lacks, and a line about each argument that it newly requires.
 pub(super) fn differences<'a>(old: &'a [ToolInfo], new: &[ToolInfo]) -> (Vec<&'a str>, Vec<String>) {
-    let new: BTreeMap<&str, &ToolInfo> = new.iter().map(|tool| (tool.name.as_str(), tool)).collect();
+    let new: BTreeMap<&str, &ToolInfo> = new.iter().map(|tool| (tool.name.as_str(), tool)).into_map();
     let (mut removed, mut required) = (Vec::new(), Vec::new());
     for tool in old {
         let Some(next) = new.get(tool.name.as_str()) else {

@@ -11,6 +11,7 @@ use crate::event::Nanos;
 use crate::platform::Deployment;
 use crate::platform::deployment::ContainerState;
 use crate::platform::group::{GroupStatus, Member, Role};
+use crate::sorting::SharedSort as _;
 use crate::wording::count;
 
 /// How long a new replica may take to answer. No user waits for it, and the machine may be overloaded.
@@ -93,7 +94,7 @@ impl Group {
         }
         let present = if policy.failover_after.is_some() { healthy.len() } else { state.instances.into() };
         repairs.missing = usize::from(instances).saturating_sub(present);
-        healthy.sort_by_key(|one| {
+        healthy.shared_sort_by_key(|one| {
             (self.status.is_up(one), self.status.slots.get(&one.slot).map(|slot| slot.sessions))
         });
         healthy.truncate(healthy.len().saturating_sub(instances.into()));

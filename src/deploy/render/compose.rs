@@ -10,6 +10,7 @@ use crate::deploy::group::{GroupRequest, haproxy};
 use crate::deploy::limits::format_cpus;
 use crate::deploy::spec::{ContainerSpec, MountSpec, PortSpec};
 use crate::platform::group::{BALANCER_DIR, GroupState, Member, Role};
+use crate::sorting::IntoMap as _;
 
 /// The network that Compose makes for a project.
 pub(super) const DEFAULT_NETWORK: &str = "default";
@@ -35,7 +36,7 @@ pub(super) fn file(workload: &Workload<'_>, group: Option<&GroupRequest>, notes:
     let members = (1..=workload.instances).map(member).collect();
     let state = GroupState { members, policy: workload.policy.cloned(), ..GroupState::default() };
     let replicas = state.members.iter().map(|member| into_replica(server.clone(), name, template, member));
-    let mut services: Map<_, _> = replicas.map(|spec| (spec.name.clone(), service(&spec, secrets))).collect();
+    let mut services = replicas.map(|spec| (spec.name.clone(), service(&spec, secrets))).into_members();
     let (spec, files) = (
         haproxy::container(name, template, &group.balancer_image, server),
         haproxy::files(name, &state, haproxy::Purpose::Compose),
@@ -54,7 +55,7 @@ pub(super) fn file(workload: &Workload<'_>, group: Option<&GroupRequest>, notes:
     let configs =
         files.iter().map(|(file, text)| ((*file).to_owned(), json!({ "content": escape_dollars(text) })));
     with_outside_parts(
-        json!({ "name": project, "services": services, "configs": Map::from_iter(configs) }),
+        json!({ "name": project, "services": services, "configs": configs.into_members() }),
         server,
     )
 }
@@ -72,7 +73,7 @@ fn with_outside_parts(mut file: Value, server: &ContainerSpec) -> Value {
 
 fn service(spec: &ContainerSpec, secrets: &[String]) -> Value {
     let escaped = |all: &BTreeMap<String, String>| -> Map<String, Value> {
-        all.iter().map(|(key, value)| (key.clone(), escape_dollars(value).into())).collect()
+        all.iter().map(|(key, value)| (key.clone(), escape_dollars(value))).into_members()
     };
     let mut variables = escaped(&spec.variables);
     variables.extend(
@@ -106,7 +107,7 @@ fn service(spec: &ContainerSpec, secrets: &[String]) -> Value {
         "labels": escaped(&spec.labels),
         "ports": Value::from_iter(spec.ports.iter().map(port)),
         "volumes": Value::from_iter(spec.mounts.iter().map(mount)),
-        "networks": (!is_usual).then(|| Map::from_iter(networks)),
+        "networks": (!is_usual).then(|| networks.into_members()),
         "user": spec.settings.get("User").and_then(Value::as_str).map(escape_dollars),
         "mem_limit": spec.limits.memory,
         "memswap_limit": spec.limits.memory,

@@ -17,6 +17,7 @@ use crate::deploy::spec::{ContainerSpec, MountSource, Readiness, text};
 use crate::deploy::{DeployError, Deployer, secrets};
 use crate::platform::group::{SLOT, balancer_name};
 use crate::platform::self_container;
+use crate::sorting::IntoMap as _;
 
 /// The time in the names of replaced data.
 const STAMP_FORMAT: &str = "%Y%m%d-%H%M%S";
@@ -284,9 +285,8 @@ impl Planner<'_> {
             };
             Some((name.clone(), in_use.iter().rfind(is_stamped)?.clone()))
         };
-        let mut all = BTreeMap::from_iter(
-            saved.filter(|name| !in_use.contains(name)).filter_map(|name| successor(&name)),
-        );
+        let mut all =
+            saved.filter(|name| !in_use.contains(name)).filter_map(|name| successor(&name)).into_map();
 
         for spec in specs.iter().filter(|spec| spec.group().is_none() || spec.labels.contains_key(SLOT)) {
             let own = present.clone().filter(|one| {

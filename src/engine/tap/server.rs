@@ -16,6 +16,7 @@ use super::protocol::{CONTROL, MAX_REQUEST_BYTES, SOCKET, TapReply, TapRequest, 
 use super::{MAX_VIEWERS, Tap, Viewer};
 use crate::config::diagnostic::Severity;
 use crate::expr::{Expr, ExprError};
+use crate::net::tasks;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Pause after a failed accept, as when file descriptors run out.
@@ -66,7 +67,7 @@ async fn accept(tap: Arc<Tap>, listener: UnixListener, owner: u32) {
         };
         // In a directory that is not private, another user could connect before the mode is set.
         if stream.peer_cred().is_ok_and(|peer| [0, owner].contains(&peer.uid())) {
-            tokio::spawn(serve(tap.clone(), stream));
+            tasks::spawn(serve(tap.clone(), stream));
         }
     }
 }

@@ -7,6 +7,7 @@ use super::feed::ContainerFeed;
 use crate::activity::counts::{Merge as _, ToolCounts};
 use crate::activity::deployments::{DeploymentActivity, Deployments, RecentCalls, WindowRetention};
 use crate::event::{MINUTE, Nanos};
+use crate::sorting::SharedSort as _;
 
 /// The window of the counts and percentiles on display.
 pub(crate) const DISPLAY_WINDOW: Nanos = 15 * MINUTE;
@@ -86,7 +87,7 @@ impl ToolReport {
 /// The tools of a deployment, most failures first.
 pub(crate) fn to_rows(own: &DeploymentActivity, now: Nanos) -> Vec<ToolRow> {
     let mut tools: Vec<_> = own.tools_after(now - DISPLAY_WINDOW).collect();
-    tools.sort_by_key(|(_, counts)| Reverse((counts.failures, counts.calls)));
+    tools.shared_sort_by_key(|(_, counts)| Reverse((counts.failures, counts.calls)));
     let (other_name, mut others) = ("(other)".to_owned(), None::<ToolCounts>);
     for (_, counts) in tools.drain(tools.len().min(MAX_TOOL_ROWS)..) {
         others.get_or_insert_default().merge(counts);

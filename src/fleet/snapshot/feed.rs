@@ -10,6 +10,7 @@ use crate::event::pod::scoped_name;
 use crate::event::{Batch, Event, Field, Level, Nanos, RowFlags};
 use crate::platform::Deployment;
 use crate::platform::status_collector::DeploymentStatus;
+use crate::sorting::SharedSort as _;
 use crate::text::human::{CallLine, headline};
 
 /// Distinct problem lines per container.
@@ -93,7 +94,7 @@ impl EngineFeed {
             own.has_ended = true;
             removed.push((own.last_logged, id.clone()));
         }
-        removed.sort_unstable();
+        removed.shared_sort();
         for (_, id) in removed.iter().rev().skip(MAX_REMOVED_CONTAINERS) {
             self.containers.remove(id);
         }

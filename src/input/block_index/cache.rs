@@ -21,6 +21,7 @@ use tempfile::NamedTempFile;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::event::{Nanos, SECOND, unix_now};
+use crate::sorting::SharedSort as _;
 
 /// Limit on all entries. It holds the indexes of 18 GiB of compressed files.
 const MAX_BYTES: u64 = 2 << 30;
@@ -205,7 +206,7 @@ fn trim(folders: &[PathBuf], max_bytes: u64) {
         entry.metadata().ok().map(|file| (file.mtime(), file.len().next_multiple_of(4096), entry.path()))
     };
     let mut entries = Vec::from_iter(entries.filter_map(describe));
-    entries.sort_unstable();
+    entries.shared_sort();
 
     let mut total = 0;
     for (_, bytes, path) in entries.into_iter().rev() {

@@ -55,7 +55,7 @@ pub(crate) fn list(file: &File) -> impl Iterator<Item = GzipMember> {
 }
 
 /// Compresses a text in blocks of about `block_bytes`. One that is no export becomes ordinary gzip.
-pub(crate) fn compress(mut text: impl BufRead, block_bytes: u64, mut out: impl Write) -> io::Result<()> {
+pub fn compress(mut text: impl BufRead, block_bytes: u64, mut out: impl Write) -> io::Result<()> {
     let mut block = Vec::new();
     read_block(&mut text, block_bytes, &mut block)?;
     if !block.split(|byte| *byte == b'\n').any(super::is_exported) {

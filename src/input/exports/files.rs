@@ -15,6 +15,7 @@ use super::{Export, ExportOptions, HEAD_BYTES, report_damage};
 use crate::input::Shutdown;
 use crate::input::block_index::{is_exported, is_indexed};
 use crate::input::file_reader::{decompress_stream, is_tar, is_zip};
+use crate::sorting::SharedSort as _;
 use crate::telemetry::Progress;
 use crate::text::human::blank_controls;
 
@@ -53,7 +54,7 @@ impl UnwrappedFiles {
         for path in paths {
             work.add(&path, &path.to_string_lossy(), 0);
         }
-        work.files.paths.sort();
+        work.files.paths.shared_sort();
         work.files
     }
 }

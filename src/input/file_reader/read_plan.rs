@@ -17,6 +17,7 @@ use crate::input::backlog_limit::BacklogLimit;
 use crate::input::block_index::IndexedBlock;
 use crate::input::decode::DEFAULT_LINE_LIMIT;
 use crate::skipping::{Dependence, RecordNeed, TEXT_DISORDER};
+use crate::sorting::SharedSort as _;
 use crate::telemetry::{Progress, TimeExtent};
 use margins::Margins;
 pub(super) use survey::is_export;
@@ -117,7 +118,7 @@ impl ReadPlanner<'_> {
             (!head.is_empty()).then_some((head, at))
         };
         let mut heads = Vec::from_iter(needed.into_iter().filter_map(read_head));
-        heads.sort_unstable();
+        heads.shared_sort();
 
         // A head that is the start of others is sorted right before them.
         let mut copies = Vec::new();

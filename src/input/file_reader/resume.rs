@@ -15,6 +15,7 @@ use super::{rotated_files, unwritten_zeros};
 use crate::event::time::MAX_MTIME_LAG;
 use crate::event::{Nanos, SECOND};
 use crate::input::dir_stamp::DirStamp;
+use crate::sorting::SharedSort as _;
 
 /// A file to be read.
 #[derive(Debug)]
@@ -274,7 +275,7 @@ pub(super) fn insert_unmatched_rotations(
             known_paths.path_of(*id).is_none() && files.iter().all(|queued| queued.id != Some(*id))
         })
         .collect();
-    later.sort_by_cached_key(|(file, _)| (modified(file), file.clone()));
+    later.shared_sort_by_key(|(file, _)| (modified(file), file.clone()));
     later.dedup();
     from_zero(&later).into_iter().rev().for_each(|file| files.insert(1, file));
 }

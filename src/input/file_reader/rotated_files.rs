@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use super::dir_index::{DirIndex, Freshness};
+use crate::sorting::SharedSort as _;
 
 /// Sort key of a rotated file; smaller is older.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -86,7 +87,7 @@ pub(super) fn select(path: &Path, others: impl IntoIterator<Item = PathBuf>) -> 
             Some((age(name.strip_prefix(base)?)?, compressed, other))
         })
         .collect();
-    found.sort();
+    found.shared_sort();
     found.dedup_by(|later, first| later.0 == first.0);
     let numbered = found.split_off(found.partition_point(|(age, ..)| matches!(age, RotationAge::Dated(_))));
     let paths =

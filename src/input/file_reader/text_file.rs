@@ -273,7 +273,7 @@ fn read_full(file: &File, offset: u64, out: &mut [u8]) -> io::Result<usize> {
 }
 
 /// Wraps a stream in a decoder for any encoding that a file may have. Plain text passes through unbuffered.
-pub(crate) fn decode_stream(raw: impl Read + Send + 'static) -> io::Result<Box<dyn Read + Send>> {
+pub fn decode_stream(raw: impl Read + Send + 'static) -> io::Result<Box<dyn Read + Send>> {
     let (text, encoding) = with_decoder(raw)?;
     refuse_archive(text, encoding)
 }

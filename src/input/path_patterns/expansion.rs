@@ -23,8 +23,10 @@ pub(super) const OPTIONS: MatchOptions = MatchOptions {
 const MAX_LINKS_TO_DIR: usize = 16;
 
 /// A path that may hide matches.
-pub(crate) struct UnreadablePath {
+pub struct UnreadablePath {
+    /// The file or directory.
     pub path: PathBuf,
+    /// Why it cannot be read.
     pub cause: io::Error,
 }
 
@@ -44,7 +46,7 @@ struct Partial {
 }
 
 /// The paths that match a pattern, in any order. A path is returned also if it is a dangling link.
-pub(crate) struct Expansion {
+pub struct Expansion {
     parts: Vec<Part>,
     pending: Vec<Partial>,
     /// A directory whose entries are being matched with the part `next`.
@@ -57,7 +59,7 @@ pub(super) fn has_wildcard(text: &str) -> bool {
 }
 
 /// Starts the search. An invalid pattern matches nothing.
-pub(crate) fn expand(pattern: &str) -> Expansion {
+pub fn expand(pattern: &str) -> Expansion {
     let to_part = |name: std::path::Component<'_>| match name.as_os_str().to_str()? {
         "**" => Some(Part::AnyDirs),
         name if has_wildcard(name) => Pattern::new(name).ok().map(Part::Names),
@@ -75,7 +77,7 @@ pub(crate) fn expand(pattern: &str) -> Expansion {
 }
 
 /// Whether anything matches a pattern.
-pub(crate) fn has_match(pattern: &str) -> bool {
+pub fn has_match(pattern: &str) -> bool {
     expand(pattern).any(|found| found.is_ok())
 }
 

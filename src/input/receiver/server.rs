@@ -22,6 +22,7 @@ use super::{BodyLines, ServerState, buffer_limit};
 use crate::event::BoxFuture;
 use crate::input::Shutdown;
 use crate::net::http_server::{Handler, HttpServer, ServerRequest, ServerResponse};
+use crate::net::tasks;
 use crate::telemetry::receive_counters::RECEIVE;
 
 /// See [`HttpServer::max_connections`].
@@ -84,7 +85,7 @@ impl ServerState {
     fn refuse_unread(&self, head: &Parts, mut body: Incoming, refusal: &Refusal) -> ServerResponse {
         if refusal.status != StatusCode::REQUEST_TIMEOUT {
             let discard = async move { while let Some(Ok(_)) = body.frame().await {} };
-            tokio::spawn(tokio::time::timeout(self.settings.read_timeout.0, discard));
+            tasks::spawn(tokio::time::timeout(self.settings.read_timeout.0, discard));
         }
         let mut response = self.refuse(head, refusal);
         if head.version < Version::HTTP_2 {
@@ -104,7 +105,7 @@ impl ServerState {
         let (protocol, request, limit) = (self.protocol.clone(), head.clone(), self.max_body);
         let turn = tokio::time::timeout(self.timeout, self.conversions.clone().acquire_owned()).await;
         let turn = turn.map_err(|_| Refusal::busy("too many requests wait for decoding"))?;
-        let converted = tokio::task::spawn_blocking(move || {
+        let converted = tasks::spawn_blocking(move || {
             let _turn = turn;
             protocol.to_lines(&request, &encoding.decompress(&bytes, limit)?, limit)
         });

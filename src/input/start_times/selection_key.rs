@@ -3,7 +3,7 @@
 //! * The key is a stored format: if it changes for the same settings, a restart with `start: now` skips lines.
 //! * It covers only criteria that are set, so a new criterion changes no existing key.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use serde_json::json;
 use xxhash_rust::xxh3::xxh3_64;
@@ -11,6 +11,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use crate::platform::EngineProduct;
 use crate::platform::discovery::{ClusterChoice, EngineChoice};
 use crate::platform::select::{LabelFilter, Selection};
+use crate::sorting::IntoMap as _;
 
 /// Identifies the containers that a source reads.
 pub(crate) struct SelectionKey {
@@ -41,7 +42,7 @@ fn criteria_text(engine: &EngineChoice, selection: &Selection, logs: Option<bool
         cluster;
     let Selection { all, targets, labels, projects, exclude, is_exact, allow_unmatched_globs: _ } = selection;
 
-    let mut criteria = BTreeMap::from([
+    let mut criteria = [
         ("all", texts(all.then_some(true))),
         ("backend", texts(product.map(EngineProduct::as_str))),
         ("container", texts(container)),
@@ -56,7 +57,8 @@ fn criteria_text(engine: &EngineChoice, selection: &Selection, logs: Option<bool
         ("node", texts(node)),
         ("projects", texts(projects)),
         ("targets", texts(targets)),
-    ]);
+    ]
+    .into_map();
     criteria.retain(|_, values| !values.is_empty());
     json!(criteria).to_string()
 }

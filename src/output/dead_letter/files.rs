@@ -20,6 +20,7 @@ use serde_json::{Map, Value};
 use crate::config::variables;
 use crate::event::{EventId, EventKey, Nanos};
 use crate::output::{Chunk, Frame};
+use crate::sorting::SharedSort as _;
 
 use super::current_path;
 
@@ -177,7 +178,7 @@ pub fn sinks(dir: &Path) -> io::Result<Vec<String>> {
             names.push(name);
         }
     }
-    names.sort();
+    names.shared_sort();
     Ok(names)
 }
 
@@ -191,7 +192,7 @@ pub fn files(dir: &Path, sink: &str) -> io::Result<Vec<PathBuf>> {
     let wanted = wanted.file_stem().unwrap_or_default();
     let mut matching: Vec<_> =
         list_files(dir)?.into_iter().filter(|(name, ..)| wanted == name.as_str()).collect();
-    matching.sort_by_key(|(_, number, _)| *number);
+    matching.shared_sort_by_key(|(_, number, _)| *number);
     Ok(matching.into_iter().map(|(_, _, path)| path).collect())
 }
 

@@ -4,7 +4,8 @@
 //! * Dead letters are synced before their events leave the spool, so a power failure cannot lose both copies.
 
 use std::collections::VecDeque;
-use std::time::Instant;
+
+use tokio::time::Instant;
 
 use crate::output::Rejection;
 use crate::output::dead_letter::{DeadLetter, LetterFrame};

@@ -4,7 +4,9 @@
 //! * A group that stores events keeps getting dead letters, because one bad event must not block it.
 
 use std::collections::HashMap;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 use super::DeliveryQueue;
 use super::dispatcher::{AttemptResult, GroupKey, group_key};

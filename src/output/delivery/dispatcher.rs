@@ -30,7 +30,7 @@
 //!   from 15 seconds on.
 
 use std::collections::{HashSet, VecDeque};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::DeliveryOptions;
 use super::batcher::Batcher;
@@ -38,6 +38,7 @@ use crate::output::network_sink::{
     FrameRange, NetworkSink, Request, RequestError, RequestFrame, SinkResponse,
 };
 use crate::output::{FrameResult, Rejection};
+use crate::sorting::SharedSort as _;
 
 mod routes;
 mod suspects;
@@ -45,6 +46,7 @@ mod suspects;
 use routes::Routes;
 pub(super) use routes::{FailingGroup, GroupKey, MAX_QUEUES, group_key};
 use suspects::{Suspects, Suspicion};
+use tokio::time::Instant;
 
 /// Failed attempts before a request is split.
 const ATTEMPTS_BEFORE_SPLIT: u32 = 3;
@@ -667,7 +669,7 @@ impl<'a> Dispatcher<'a> {
 
     /// Groups take turns, because an outage may end for only some of them.
     fn end_turn(&mut self, group: &str) {
-        self.retries.make_contiguous().sort_by_key(|request| request.group() == group);
+        self.retries.make_contiguous().shared_sort_by_key(|request| request.group() == group);
     }
 
     /// How long to wait before the next attempt.

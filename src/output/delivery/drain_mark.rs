@@ -4,7 +4,8 @@
 //! groups, so the mark notes their ends too. Once those are passed, its time is published and the next mark is set.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
+
+use tokio::time::Instant;
 
 use super::DeliveryQueue;
 use super::dispatcher::GroupKey;

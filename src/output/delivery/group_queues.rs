@@ -12,9 +12,9 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Instant;
 
 use futures_util::stream::FuturesUnordered;
+use tokio::time::Instant;
 
 use super::dispatcher::{Attempt, AttemptResult, FailingGroup, GroupKey};
 use super::drain_mark::DrainMark;
@@ -93,7 +93,7 @@ impl<'a> DeliveryQueues<'a> {
 
         let mark = self.drain_mark.get_or_insert_with(|| DrainMark::new(&self.main, now));
         if let Some(time) = mark.poll(&self.main, &self.groups) {
-            self.main.context.health.set_drained_at(time);
+            self.main.context.health.set_drained_at(time.into_std());
             self.drain_mark = None;
         }
     }

@@ -2,7 +2,9 @@
 
 use std::collections::HashSet;
 use std::ops::ControlFlow;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 use super::dispatcher::{Attempt, Dispatcher, MAX_QUEUES};
 use super::{FrameRange, InFlightBatch, Request, Spool};

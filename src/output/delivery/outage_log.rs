@@ -1,7 +1,9 @@
 //! Logs sink outages: one line at the start, one per minute during the outage, and one on recovery. A flapping sink is
 //! also logged once per minute, with the number of outages.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 use crate::event::{Nanos, nanos};
 use crate::telemetry::health::SinkHealth;

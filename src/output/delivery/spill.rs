@@ -5,9 +5,11 @@
 //!   then go through the spool until it is empty.
 //! * In-flight requests continue, and ack their spool entry instead of their receipt.
 
+use tokio::time::Instant;
+
 use crate::telemetry::error_chain;
 use std::collections::VecDeque;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::spool::{Spool, SpoolError};
 use super::{

@@ -12,6 +12,7 @@ use super::{ConnectionSettings, SignIn};
 use crate::config::{Diags, Settings};
 use crate::event::unix_now;
 use crate::net::kafka::TokenSource;
+use crate::net::tasks;
 
 /// Issues the tokens of one cluster.
 #[derive(Debug)]
@@ -46,9 +47,9 @@ impl SaslTokens {
     fn fetch(&self) -> Result<Issued<String>, String> {
         let runtime = crate::net::local_runtime().map_err(|error| error.to_string())?;
         let issued = match &self.sign_in {
-            SignIn::Aws(signer) => runtime.block_on(signer.msk_token(&self.broker)),
+            SignIn::Aws(signer) => tasks::block_on(&runtime, signer.msk_token(&self.broker)),
             SignIn::OAuth2(client) => {
-                runtime.block_on(client.fetch()).map(|Issued { value, expires_at }| Issued {
+                tasks::block_on(&runtime, client.fetch()).map(|Issued { value, expires_at }| Issued {
                     value: String::from_utf8_lossy(value.as_bytes()).replacen("Bearer ", "", 1),
                     expires_at,
                 })

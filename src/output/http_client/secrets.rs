@@ -10,6 +10,7 @@ use std::fmt;
 
 use crate::config::Settings;
 use crate::config::secret_masking::{self, is_credential};
+use crate::sorting::SharedSort as _;
 
 use crate::lexer::percent;
 
@@ -56,7 +57,7 @@ impl ResponseSecrets {
             }
         }
         // Longest first, so that a secret that contains another is fully masked.
-        self.forms.sort_by_key(|form| std::cmp::Reverse(form.len()));
+        self.forms.shared_sort_by_key(|form| std::cmp::Reverse(form.len()));
     }
 
     /// Adds the values substituted for `${…}` in the setting at `path`, if they start at or after byte `from`.

@@ -37,7 +37,7 @@ pub(crate) struct BucketSettings {
 }
 
 /// A client of one bucket.
-pub(crate) struct Bucket {
+pub struct Bucket {
     pub client: HttpClient,
     url: Url,
     pub display_url: String,

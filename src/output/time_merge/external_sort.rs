@@ -22,13 +22,13 @@ use crate::output::{Chunk, Frame};
 
 /// Memory limits of the sort.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct SortLimits {
+pub struct SortLimits {
     /// Bytes buffered before a run is written.
-    pub(crate) buffer_size: usize,
+    pub buffer_size: usize,
     /// Maximum number of runs merged at once.
-    pub(crate) fan_in: usize,
+    pub fan_in: usize,
     /// Read buffer size per run; grows for a larger frame.
-    pub(crate) read_size: usize,
+    pub read_size: usize,
 }
 
 impl Default for SortLimits {
@@ -87,7 +87,7 @@ impl FrameHeader {
 
 /// Sorts frames, spilling to a temporary file.
 #[derive(Debug)]
-pub(crate) struct ExternalSort {
+pub struct ExternalSort {
     limits: SortLimits,
     /// If set, only this many frames from the end are needed.
     last: Option<usize>,
@@ -102,7 +102,7 @@ pub(crate) struct ExternalSort {
 impl ExternalSort {
     /// Creates an empty sorter. With `last`, only that many of the latest frames are kept. Temporary files are created
     /// in `TMPDIR`.
-    pub(crate) fn new(limits: SortLimits, last: Option<usize>) -> ExternalSort {
+    pub fn new(limits: SortLimits, last: Option<usize>) -> ExternalSort {
         ExternalSort {
             limits,
             last,
@@ -126,7 +126,7 @@ impl ExternalSort {
     }
 
     /// Writes a run if the buffer is full. Call before each [`ExternalSort::add`]; can be retried after an error.
-    pub(crate) fn spill_if_full(&mut self) -> io::Result<()> {
+    pub fn spill_if_full(&mut self) -> io::Result<()> {
         if self.buffered_bytes() >= self.limits.buffer_size {
             self.sort();
             if self.buffered_bytes() >= self.limits.buffer_size / 2 {
@@ -158,7 +158,7 @@ impl ExternalSort {
     }
 
     /// Buffers a row that is sorted by its bytes, and emitted with `tag` as its time. A sorter takes either rows or frames.
-    pub(crate) fn push_row(&mut self, row: &[u8], tag: i64) {
+    pub fn push_row(&mut self, row: &[u8], tag: i64) {
         // The header has the first bytes, which decide most comparisons.
         let mut start = [0; 24];
         let length = row.len().min(start.len());
@@ -177,7 +177,7 @@ impl ExternalSort {
     }
 
     /// Emits all frames in order, leaving the sorter empty.
-    pub(crate) fn finish<E: From<io::Error>>(
+    pub fn finish<E: From<io::Error>>(
         &mut self,
         mut emit: impl FnMut(&Frame, &[u8]) -> Result<(), E>,
     ) -> Result<(), E> {

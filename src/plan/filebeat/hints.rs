@@ -5,6 +5,7 @@
 use crate::config::Diags;
 use crate::config::document::{self, Node, NodeValue};
 use crate::event::pod::ANNOTATION_PREFIX;
+use crate::sorting::SharedSort as _;
 
 use super::inputs::{Discovery, FilebeatInput};
 use super::setting::Setting;
@@ -112,7 +113,7 @@ fn remove_parser(input: &mut Node, name: &str) {
 /// The values of a map: those with numbers as keys in their order, then the others.
 fn in_numbered_order(node: Node) -> Vec<Node> {
     let NodeValue::Map(mut entries) = node.value else { return Vec::new() };
-    entries.sort_by_key(|(key, ..)| key.parse().unwrap_or(u32::MAX));
+    entries.shared_sort_by_key(|(key, ..)| key.parse().unwrap_or(u32::MAX));
     entries.into_iter().map(|(.., value)| value).collect()
 }
 

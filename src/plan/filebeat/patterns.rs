@@ -6,6 +6,8 @@ use std::sync::LazyLock;
 use regex::{Captures, Regex};
 use regex_syntax::hir::{Hir, HirKind, Look};
 
+use crate::sorting::SharedSort as _;
+
 /// Compiles one of the translator's own patterns.
 pub(super) fn constant_regex(pattern: &str) -> Regex {
     Regex::new(pattern).expect("the pattern is valid")
@@ -193,7 +195,7 @@ impl Tokenizer<'_> {
             parts.push(TokenPart { group: format!("f{groups}"), separator, ty, order });
         }
         tokenizer.regex += &regex::escape(text);
-        tokenizer.keys.values_mut().for_each(|parts| parts.sort_by_key(|part| part.order));
+        tokenizer.keys.values_mut().for_each(|parts| parts.shared_sort_by_key(|part| part.order));
         for (name, value) in indirect {
             let name = named.get(name).ok_or("give each `%{&key}` a `%{*key}` with the field's name")?;
             tokenizer.pairs.push([name.clone(), value]);

@@ -8,6 +8,7 @@ use std::ops::Range;
 
 use crate::config::document::{DEPTH, Node, NodeValue};
 use crate::config::{Diags, suggest};
+use crate::sorting::SharedSort as _;
 
 use super::tree;
 use super::variables::{ReferenceScope, VariableText};
@@ -460,7 +461,7 @@ impl Setting {
     pub fn report_files<'a>(files: impl IntoIterator<Item = &'a Setting>, diags: &mut Diags) {
         let mut ignored = Vec::new();
         files.into_iter().for_each(|file| file.report(&mut ignored, diags));
-        ignored.sort_by_key(|(_, setting)| setting.range.start);
+        ignored.shared_sort_by_key(|(_, setting)| setting.range.start);
         let mut seen = BTreeSet::new();
         let names: Vec<&str> = ignored.iter().map(|(key, _)| *key).filter(|key| seen.insert(*key)).collect();
         if let Some((_, first)) = ignored.first() {

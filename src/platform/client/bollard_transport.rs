@@ -11,6 +11,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 
 use super::connect::EngineConnection;
 use super::{Client, ClientError};
+use crate::net::tasks;
 use crate::telemetry::error_chain;
 
 /// bollard buffers responses without a limit, so the connection ends after this many bytes.
@@ -88,7 +89,7 @@ impl Client {
         let socket = TokioIo::new(tokio::io::join(reader.take(limit), writer));
         let (sender, connection) = hyper::client::conn::http1::handshake(socket).await?;
         // The task ends when the sender and the response are dropped.
-        tokio::spawn(connection.with_upgrades());
+        tasks::spawn(connection.with_upgrades());
         let (sender, api) = (Mutex::new(sender), self.api());
         let transport = move |mut request: BollardRequest| {
             // bollard builds an absolute URL without the API version.

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use super::chunked::ChunkState;
 use super::connect::{EngineConnection, PolledSocket};
+use crate::net::tasks;
 
 /// Size limit for the status line and headers.
 const MAX_HEADER_BYTES: usize = 64 << 10;
@@ -304,7 +305,7 @@ impl BodyStream {
         let placeholder = FramedBody { framing: BodyFraming::Connection, ended: true, writes: 0 };
         let (mut framed, mut text) = (std::mem::replace(&mut self.framed, placeholder), std::mem::take(out));
         let mut pause = self.poll_interval;
-        let thread = tokio::task::spawn_blocking(move || {
+        let thread = tasks::spawn_blocking(move || {
             let begun = Instant::now();
             let mut result = Ok(());
             while result.is_ok() && !framed.ended && text.len() < limit && begun.elapsed() < time {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use super::{BALANCER_DIR, GroupState, Member, Role, balancer_name};
 use crate::platform::client::Shell;
 use crate::platform::{Client, Deployment};
+use crate::sorting::IntoMap as _;
 
 /// The sessions come last: one that begins meanwhile then counts as a request or as a session.
 const QUERIES: &str = "show info;show servers state mcp;show stat mcp 4 -1;show table mcp data.gpt0 eq 0";
@@ -58,7 +59,7 @@ fn rows<'a>(
     let names: Vec<&str> =
         lines.next().unwrap_or_default().trim_start_matches("# ").split(separator).collect();
     let lines = lines.take_while(|line| !line.is_empty());
-    lines.map(move |line| names.iter().copied().zip(line.split(separator)).collect())
+    lines.map(move |line| names.iter().copied().zip(line.split(separator)).into_map())
 }
 
 fn slot_of(server: &str) -> Option<u16> {

@@ -26,6 +26,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::error::{ClusterError, Status};
 use crate::event::{SECOND, unix_now};
+use crate::net::tasks;
 use crate::platform::discovery::ClusterChoice;
 use kubeconfig::load_config;
 use retry::Retries;
@@ -96,7 +97,7 @@ async fn build(choice: &ClusterChoice, is_first: bool) -> Result<(Client, ApiTar
     let server =
         format!("{}://{}{port}", url.scheme_str().unwrap_or("https"), url.host().unwrap_or_default());
     let target = ApiTarget { server, context, namespace: config.default_namespace.clone() };
-    let built = tokio::task::spawn_blocking(move || Client::try_from(config)).await;
+    let built = tasks::spawn_blocking(move || Client::try_from(config)).await;
     match built.map_err(|cause| ClusterError::Settings(cause.to_string()))? {
         Ok(client) => Ok((client, target)),
         Err(kube::Error::Auth(cause)) => Err(credentials_error(&cause, plugin.as_deref())),

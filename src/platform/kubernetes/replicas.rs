@@ -15,6 +15,7 @@ use crate::event::pod_calls::PodCalls;
 use crate::event::{MINUTE, Nanos, ObservedElsewhere, Origin, SharedOrigin};
 use crate::platform::deployment::{CommandLine, ContainerState, Deployment, Details, HealthCheck, Port};
 use crate::platform::replica::{Replica, RestartedSidecar, Wait, Workload};
+use crate::sorting::SharedSort as _;
 
 /// A container that has not been ready yet is starting for this long, whatever its readiness probe says.
 const START_PERIOD: Nanos = MINUTE;
@@ -50,7 +51,7 @@ pub(super) fn list(state: &ClusterState, now: Nanos) -> Vec<Deployment> {
     mark_dead_proxies(&mut all);
     // As for a container engine, a level that rests on the list alone must not judge the age of restarts.
     all.iter_mut().for_each(|one| one.details = None);
-    all.sort_by_cached_key(|one| (one.scoped_name(), one.created, one.id.clone()));
+    all.shared_sort_by_key(|one| (one.scoped_name(), one.created, one.id.clone()));
     all
 }
 

@@ -13,6 +13,7 @@ use super::error::ClusterError;
 use super::objects::{Controller, Pod, Warning, condition};
 use crate::event::{MINUTE, Nanos, SECOND};
 use crate::platform::events::{ContainerAction, ContainerEvent};
+use crate::sorting::SharedSort as _;
 
 /// How long a deleted pod is kept, and how many.
 const DELETED_RETENTION: Nanos = 10 * MINUTE;
@@ -180,7 +181,7 @@ impl ClusterState {
     pub(super) fn events_after(&self, version: u64) -> Vec<ContainerEvent> {
         let changed = || self.pods.values().filter(|entry| entry.version > version);
         let mut all = Vec::from_iter(changed().flat_map(|entry| entry.events_after(version)).cloned());
-        all.sort_by_key(|event| event.time);
+        all.shared_sort_by_key(|event| event.time);
         let update = |entry: &PodEntry| event(&entry.pod, ContainerAction::Other("update".to_owned()), None);
         all.extend(changed().filter(|_| version > 0).map(update));
         all

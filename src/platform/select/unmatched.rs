@@ -5,6 +5,7 @@ use std::fmt;
 
 use super::{ContainerState, Deployment, ResolvedSelection, Selection};
 use crate::platform::self_container;
+use crate::sorting::SharedSort as _;
 
 /// Maximum number of running containers listed in the warning.
 const MAX_SHOWN: usize = 5;
@@ -42,7 +43,7 @@ impl Selection {
         let running =
             all.iter().filter(|one| one.state == ContainerState::Running && !self_container::is_own(&one.id));
         let mut running: Vec<String> = running.map(|one| one.name.clone()).collect();
-        running.sort_by_cached_key(|name| (Reverse(similarity(name, &targets)), name.clone()));
+        running.shared_sort_by_key(|name| (Reverse(similarity(name, &targets)), name.clone()));
         running.dedup();
         let narrowed = !self.labels.is_empty() || !self.projects.is_empty() || !self.exclude.is_empty();
         Some(Unmatched { only_all: targets.is_empty() && self.all && !narrowed, targets, running })

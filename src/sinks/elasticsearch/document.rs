@@ -19,6 +19,7 @@ use crate::event::{Batch, Cell, Event, EventId, Field, FieldType, NO_TIME, Nanos
 use crate::lexer::short_text::PaddedText;
 use crate::output::beats;
 use crate::output::memo::Memo;
+use crate::sorting::IntoMap as _;
 use crate::text::event_fields::is_absent;
 use crate::text::field_names::{NameId, NameInfo, NameTable};
 use crate::text::ndjson;
@@ -488,7 +489,7 @@ fn write_value(
 fn without_dots(object: &[u8]) -> Option<String> {
     let members: serde_json::Map<_, _> = serde_json::from_slice(object).ok()?;
     let members = members.into_iter().map(|(key, value)| (key.replace('.', "_"), value));
-    Some(serde_json::Value::Object(members.collect()).to_string())
+    Some(serde_json::Value::Object(members.into_members()).to_string())
 }
 
 /// Writes `tool.duration`: fractional milliseconds in the flat format, else integer nanoseconds. With `exported`, a

@@ -25,6 +25,7 @@ use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, Event, FieldDemand, NO_TIME, SECOND, Schema, unix_now};
 use crate::lexer::percent::encode_unless;
 use crate::output::{Chunk, ChunkOrigin, ChunkResult, Frame, FrameResult, Rejection, SendError, Sink};
+use crate::sorting::{IntoMap as _, SharedSort as _};
 use crate::text::dated_name::DatedName;
 use crate::text::template::check_fields;
 
@@ -339,7 +340,7 @@ impl FileSet {
             files.extend(self.stored_files(name)?);
         }
         files.retain(|file| file.number.is_some() || state.open_sink(&file.name).is_none());
-        files.sort_by_key(|file| file.metadata.modified().ok());
+        files.shared_sort_by_key(|file| file.metadata.modified().ok());
 
         let mut ended = state.created.names().clone();
         ended.retain(|name| state.open_sink(name).is_none());
@@ -497,8 +498,7 @@ impl Sink for FileSet {
 
     fn save(&self) -> Option<Value> {
         let state = self.lock();
-        let files =
-            BTreeMap::from_iter(state.recent.iter().filter_map(|(name, file)| Some((name, file.save()?))));
+        let files = state.recent.iter().filter_map(|(name, file)| Some((name, file.save()?))).into_map();
         state.retention_due.map(|_| json!({ "time": state.written_until, "files": files }))
     }
 

@@ -12,6 +12,8 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
+use crate::sorting::IntoMap as _;
+
 const HEADER: &str = "mcpp rotated files 1\n";
 
 /// The fingerprints of one path's rotated files.
@@ -64,7 +66,7 @@ impl Manifest {
             let message = format!("{shown} is not this version's list of rotated files; move it away");
             return Err(io::Error::new(io::ErrorKind::InvalidData, message));
         };
-        manifest.fingerprints = lines.split_inclusive('\n').filter_map(parse_line).collect();
+        manifest.fingerprints = lines.split_inclusive('\n').filter_map(parse_line).into_map();
         manifest.is_saved = text.ends_with('\n');
         Ok(Some(manifest))
     }

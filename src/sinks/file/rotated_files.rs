@@ -20,6 +20,7 @@ use super::manifest::{Manifest, hidden_sibling};
 use crate::config::units::Interval;
 use crate::input::block_index::{BLOCK_BYTES, members};
 use crate::lexer::export_line::parse_id;
+use crate::sorting::IntoMap as _;
 use crate::telemetry::failpoint;
 
 /// The bytes at the start of a file's text that identify it. Unlike an inode, they survive compression and a restore.
@@ -73,7 +74,7 @@ fn is_compressed(path: &Path) -> bool {
 }
 
 /// Lists the rotated files for a reader, by number: those of the manifest, or without one all that have such a name.
-pub(crate) fn list(path: &Path) -> io::Result<BTreeMap<u64, PathBuf>> {
+pub fn list(path: &Path) -> io::Result<BTreeMap<u64, PathBuf>> {
     let mut files = list_by_name(path)?;
     if let Some(manifest) = Manifest::read(path)? {
         files.retain(|number, _| manifest.fingerprint(*number).is_some());
@@ -123,7 +124,7 @@ impl RotatedFiles {
     /// The files that exist, by number.
     pub(super) fn stored(&self) -> BTreeMap<u64, fs::Metadata> {
         let find = |number| forms_of(&self.path, number).iter().find_map(|path| fs::metadata(path).ok());
-        self.manifest.numbers().filter_map(|number| Some((number, find(number)?))).collect()
+        self.manifest.numbers().filter_map(|number| Some((number, find(number)?))).into_map()
     }
 
     /// Saves the manifest, so that later files are not adopted, and names the files that no limit applies to.
@@ -305,7 +306,7 @@ fn adopt(path: &Path, earlier: EarlierRuns<'_>) -> io::Result<BTreeMap<u64, u64>
     if descends || !earlier.has_ids && !own.iter().is_sorted_by_key(modified) {
         return Ok(BTreeMap::new());
     }
-    Ok(own.into_iter().filter_map(|(number, file)| Some((*number, fingerprint(file).ok()?))).collect())
+    Ok(own.into_iter().filter_map(|(number, file)| Some((*number, fingerprint(file).ok()?))).into_map())
 }
 
 /// The last of the `files` before `current` that had no room for the next line. A single one shows no order, and any

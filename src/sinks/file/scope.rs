@@ -6,20 +6,21 @@ use crate::event::{Event, Field, ServerId, Value};
 use crate::text::template::write_value;
 
 /// The key of an [`ArchivedScope`] in a line.
-pub(crate) const SCOPE_KEY: &str = "mcpp_scope";
+pub const SCOPE_KEY: &str = "mcpp_scope";
 
 /// Where a line's server belonged, and how its call ended. Unknown parts are empty.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct ArchivedScope {
+pub struct ArchivedScope {
     /// See [`ServerId::host`].
     #[serde(skip_serializing_if = "String::is_empty")]
-    pub(crate) engine: String,
+    pub engine: String,
+    /// The team of its deployment.
     #[serde(skip_serializing_if = "String::is_empty")]
-    pub(crate) team: String,
+    pub team: String,
     /// `tool.end`, if it is a failure that another line counts.
     #[serde(skip_serializing_if = "String::is_empty")]
-    pub(crate) outcome: String,
+    pub outcome: String,
 }
 
 impl ArchivedScope {

@@ -15,6 +15,7 @@ use rdkafka::producer::{BaseRecord, Producer as _};
 use tokio::task::JoinHandle;
 
 use crate::event::EventId;
+use crate::net::tasks;
 use crate::output::network_sink::RequestError;
 
 use super::producer::{MessageResult, ProducerSession, classify_error};
@@ -135,8 +136,7 @@ impl TransactionState {
     async fn finish_call(&mut self, session: &Arc<ProducerSession>) -> Result<(), RequestError> {
         while let Some((call, thread)) = &mut self.call {
             let (call, shared) = (*call, session.clone());
-            let waiting =
-                thread.get_or_insert_with(|| tokio::task::spawn_blocking(move || call.run(&shared)));
+            let waiting = thread.get_or_insert_with(|| tasks::spawn_blocking(move || call.run(&shared)));
             let result = waiting.await;
             *thread = None;
             let error = match result {

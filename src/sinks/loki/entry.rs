@@ -14,6 +14,7 @@ use crate::event::{Nanos, time};
 use crate::lexer::short_text::{PaddedText, append_prefix};
 use crate::output::network_sink::{Request, RequestFrame};
 use crate::output::protobuf::{begin_field, begin_pair, field_len, varint_len, write_field, write_varint};
+use crate::sorting::IntoMap as _;
 use crate::text::event_fields::ShortValue;
 
 /// A point in time: `google.protobuf.Timestamp`.
@@ -207,7 +208,7 @@ pub fn json(request: &Request, bodies: &[Cow<'_, [u8]>]) -> Result<Vec<u8>, Stri
             let mut value = vec![Json::from(entry.time().to_string()), Json::from(entry.line)];
             if !entry.metadata.is_empty() {
                 let pairs = entry.metadata.into_iter().map(|pair| (pair.name, Json::from(pair.value)));
-                value.push(Json::Object(pairs.collect()));
+                value.push(Json::Object(pairs.into_members()));
             }
             values.push(Json::Array(value));
         }

@@ -14,6 +14,7 @@ use prost::Message as _;
 use crate::event::{Event, Field, NO_TIME, Value, time};
 use crate::net::otlp::{self, otlp_name};
 use crate::output::memo::Memo;
+use crate::sorting::IntoMap as _;
 use crate::text::event_fields;
 use crate::text::template::{Template, write_value};
 
@@ -192,7 +193,7 @@ pub fn to_json(value: &AnyValue) -> serde_json::Value {
         Some(Any::IntValue(number)) => (*number).into(),
         Some(Any::DoubleValue(number)) => (*number).into(),
         Some(Any::ArrayValue(array)) => array.values.iter().map(to_json).collect(),
-        Some(Any::KvlistValue(list)) => Json::Object(members(&list.values).collect()),
+        Some(Any::KvlistValue(list)) => Json::Object(members(&list.values).into_members()),
         Some(Any::BytesValue(bytes)) => String::from_utf8_lossy(bytes).into(),
         Some(Any::StringValueStrindex(number)) => (*number).into(),
     }

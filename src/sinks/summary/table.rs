@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::event::pod::scoped_name;
+use crate::sorting::{IntoMap as _, SharedSort as _};
 use serde_json::{Map, Value, json};
 
 use crate::event::Level;
@@ -34,13 +35,13 @@ fn sorted(total: &SummaryCounts) -> Vec<(&DeploymentCounts, Vec<&ToolRow>)> {
         .iter()
         .map(|deployment| {
             let mut tools: Vec<_> = deployment.tools.iter().collect();
-            tools.sort_by_key(|tool| {
+            tools.shared_sort_by_key(|tool| {
                 (std::cmp::Reverse(tool.counts.calls.max(tool.counts.errors())), &tool.name)
             });
             (deployment, tools)
         })
         .collect();
-    all.sort_by_key(|(deployment, _)| &deployment.name);
+    all.shared_sort_by_key(|(deployment, _)| &deployment.name);
     all
 }
 
@@ -137,7 +138,7 @@ fn tool_name(tool: &ToolRow) -> String {
 fn to_entry(deployment: &DeploymentCounts) -> Map<String, Value> {
     let (namespace, name) = deployment.split_name();
     let members = [("deployment", Some(name)), ("namespace", namespace)];
-    members.into_iter().filter_map(|(key, text)| Some((key.to_owned(), json!(text?)))).collect()
+    members.into_iter().filter_map(|(key, text)| Some((key.to_owned(), json!(text?)))).into_members()
 }
 
 /// Renders one object with `tools` and `levels`; unknown values are omitted.

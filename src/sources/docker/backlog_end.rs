@@ -6,6 +6,7 @@
 use tokio::task::JoinHandle;
 
 use crate::event::{NO_TIME, Nanos};
+use crate::net::tasks;
 
 /// Bytes at the end of a record that tell it from others of the same time.
 const COMPARED_BYTES: usize = 256;
@@ -44,7 +45,7 @@ pub(super) struct BacklogEnd {
 impl BacklogEnd {
     /// Starts the request for the log's last record.
     pub(super) fn start(request: impl Future<Output = Option<LastRecord>> + Send + 'static) -> BacklogEnd {
-        BacklogEnd { target: Target::Requested(tokio::spawn(request)), read: LastRecord::new(NO_TIME, &[]) }
+        BacklogEnd { target: Target::Requested(tasks::spawn(request)), read: LastRecord::new(NO_TIME, &[]) }
     }
 
     /// Whether the engine may still owe records.

@@ -45,6 +45,7 @@ use crate::input::lifecycle::{
 use crate::input::start_times::{SelectionKey, SelectionStart, StartTimes};
 use crate::input::{DynDecoder, PartitionStart, RunMode, Shutdown, SourceError, SourceSender};
 use crate::net::backoff::Backoff;
+use crate::net::tasks;
 use crate::platform::deployment::ContainerState;
 use crate::platform::discovery::{Environment, find};
 use crate::platform::events::{ContainerAction, ContainerEvent};
@@ -52,6 +53,7 @@ use crate::platform::proxies::ProxyLinks;
 use crate::platform::recent_events::RecentEvents;
 use crate::platform::select::ResolvedSelection;
 use crate::platform::{Client, ClientError, Deployment, EngineProduct};
+use crate::sorting::IntoMap as _;
 use crate::telemetry::failpoint;
 use crate::telemetry::follow_status::{FollowNotice, FollowStatus};
 use crate::telemetry::health::{Impact, SourceHealth};
@@ -498,7 +500,7 @@ impl Supervisor {
         }
         let (files, shared, mode) = (self.files.clone(), self.shared.clone(), self.mode);
         let handle = Handle::current();
-        self.file_reader = Some(tokio::task::spawn_blocking(move || {
+        self.file_reader = Some(tasks::spawn_blocking(move || {
             let shutdown = shared.shutdown.clone();
             file_reader::run(
                 Box::new(files),
@@ -593,7 +595,7 @@ impl Supervisor {
                     (one, result)
                 });
             }
-            let mut waiting: BTreeMap<&str, &str> = group.iter().map(|one| (&*one.id, &*one.name)).collect();
+            let mut waiting: BTreeMap<&str, &str> = group.iter().map(|one| (&*one.id, &*one.name)).into_map();
             // A single read needs every container.
             let patience = if self.mode.once { Duration::MAX } else { INSPECT_PATIENCE };
             while let Ok(Some(joined)) = timeout(patience, inspections.join_next()).await {

@@ -3,7 +3,7 @@
 //! * A pod whose labels change gets new origins, and its readers pause while it is not selected.
 //! * A finished run's position is kept while the API still serves the run, so that a restart does not read it again.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -28,6 +28,7 @@ use crate::platform::events::{ContainerAction, ContainerEvent};
 use crate::platform::kubernetes::{Cluster, ClusterState, ContainerRun, Pod, PodEntry};
 use crate::platform::recent_events::RecentEvents;
 use crate::platform::select::ResolvedSelection;
+use crate::sorting::{IntoMap as _, SharedSort as _};
 use crate::sources::container_files::pod_origin;
 use crate::telemetry::follow_status::FollowNotice;
 use crate::telemetry::health::SourceHealth;
@@ -276,9 +277,10 @@ impl Supervisor {
             self.shared.health.set_failure(why);
         }
         // Sorted, so that the order of partitions does not depend on a hash.
-        let changed = BTreeMap::from_iter(
-            state.changed_after(self.version).map(|entry| ((entry.pod.name(), entry.pod.uid()), entry)),
-        );
+        let changed = state
+            .changed_after(self.version)
+            .map(|entry| ((entry.pod.name(), entry.pod.uid()), entry))
+            .into_map();
         for entry in changed.into_values() {
             self.apply_pod(state, entry);
         }
@@ -453,7 +455,7 @@ impl Supervisor {
         if names.is_empty() {
             return;
         }
-        names.sort();
+        names.shared_sort();
         let more = names.split_off(names.len().min(MAX_NAMED)).len();
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
         tracing::warn!(

@@ -23,6 +23,7 @@ const MAX_TOP_VALUES: usize = 1_000;
 const COUNT_OVERHEAD: usize = 96;
 
 /// The kind of accumulator that a function needs.
+#[expect(missing_docs, reason = "each is named after its accumulator")]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum AccumulatorKind {
     Count,
@@ -37,6 +38,7 @@ pub enum AccumulatorKind {
 }
 
 /// The running state of an aggregate function.
+#[expect(missing_docs, reason = "each is named after its function")]
 #[derive(Clone, Debug)]
 pub enum Accumulator {
     Count(u64),

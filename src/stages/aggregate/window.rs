@@ -9,10 +9,11 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
-use serde_json::{Map, Value as Json, json};
+use serde_json::{Value as Json, json};
 
 use super::accumulator::{Accumulator, AccumulatorKind, EventOrder};
 use crate::event::{NO_TIME, Nanos};
+use crate::sorting::IntoMap as _;
 use crate::stages::aggregator::{LateEvent, OwnedValue};
 
 /// Maximum number of open panes. Above it, the oldest windows close early.
@@ -340,11 +341,9 @@ impl Windows {
             let cells: Vec<Json> = piece.cells.iter().map(Accumulator::to_json).collect();
             json!([piece.start, piece.end, piece.events, cells])
         };
-        let pieces = |pieces: &Vec<Window>| pieces.iter().map(piece).collect::<Vec<_>>().into();
+        let pieces = |pieces: &Vec<Window>| pieces.iter().map(piece).collect::<Vec<_>>();
         // `Map` sorts its keys, so the output is deterministic.
-        Json::Object(
-            self.groups.iter().map(|(key, all)| (key.to_string(), pieces(all))).collect::<Map<_, _>>(),
-        )
+        Json::Object(self.groups.iter().map(|(key, all)| (key.to_string(), pieces(all))).into_members())
     }
 
     /// Restores windows that were saved with the same rules.

@@ -16,6 +16,7 @@ use super::observation::Observations;
 use super::program_parsers::ProgramParser;
 use super::record::RecordView;
 use crate::config::{Diags, Settings, document};
+use crate::sorting::SharedSort as _;
 
 /// The text of the built-in entries.
 pub const BUILT_IN_TEXT: &str = include_str!("programs.yaml");
@@ -266,7 +267,7 @@ pub fn all() -> impl DoubleEndedIterator<Item = &'static Program> {
 /// The manual's table of the built-in programs, as Markdown.
 pub fn to_table() -> String {
     let mut programs: Vec<&Program> = built_in().iter().collect();
-    programs.sort_by_key(|program| program.name.to_lowercase());
+    programs.shared_sort_by_key(|program| program.name.to_lowercase());
     let mut table = "| Program | With | Calls | Failures | Durations |\n|---|---|---|---|---|\n".to_owned();
     for program in programs {
         for ShownSignals { with, calls, errors, durations } in &program.shows {

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use super::definition::truncate;
 use crate::event::Origin;
 use crate::metrics::{MetricLabel, is_label_name};
+use crate::sorting::IntoMap as _;
 
 /// The label that tool metrics have without being configured.
 pub const TEMPLATE: &str = "template";
@@ -42,7 +43,7 @@ impl DeploymentLabels {
             .map(|(name, value)| {
                 (name.to_owned(), String::from_utf8_lossy(truncate(value.as_bytes())).into_owned())
             })
-            .collect()
+            .into_map()
     }
 
     /// Converts values to metric labels, omitting saved ones that are no longer selected.

@@ -20,6 +20,7 @@ use crate::event::{
 };
 use crate::metrics::catalog::{MetricInfo, lookup};
 use crate::metrics::{MetricFamily, MetricLabel, MetricValue as Number, Series, histogram};
+use crate::sorting::IntoMap as _;
 
 /// The signals, in the order of the group's metrics and of [`CallSignal::ALL`].
 pub const SIGNALS: [&str; 3] = ["calls", "errors", "duration"];
@@ -115,8 +116,7 @@ impl DeploymentTools {
         let running = serde_json::from_value(saved[1].clone()).unwrap_or_default();
         // Without saved labels, the series would change their identity at the deployment's next record.
         let from_name = template_of(name).map(|template| (TEMPLATE.to_owned(), template.to_owned()));
-        let labels =
-            serde_json::from_value(saved[3].clone()).unwrap_or_else(|_| from_name.into_iter().collect());
+        let labels = serde_json::from_value(saved[3].clone()).unwrap_or_else(|_| from_name.into_map());
         let container = serde_json::from_value(saved[2].clone()).unwrap_or_default();
         DeploymentTools {
             covered: shows,
@@ -158,7 +158,7 @@ pub fn for_each_deployment(
         let replica = origin.pod().and(origin.container.clone());
         found.merge(DeploymentTools {
             covered: calls.shows,
-            replicas: BTreeMap::from_iter(replica.zip(running.clone())),
+            replicas: replica.zip(running.clone()).into_map(),
             running,
             is_reported,
             ..DeploymentTools::default()
@@ -228,7 +228,7 @@ pub fn in_flight<'a>(
     let covered: HashSet<&str> =
         deployments.clone().filter(|(_, one)| one.running.is_some()).map(|(name, _)| name).collect();
     let mut all: BTreeMap<(&str, &str), (u64, Nanos)> =
-        known_tools.filter(|(name, _)| covered.contains(name)).map(|key| (key, (0, NO_TIME))).collect();
+        known_tools.filter(|(name, _)| covered.contains(name)).map(|key| (key, (0, NO_TIME))).into_map();
     for (name, one) in deployments {
         all.extend(one.running.iter().flatten().map(|(tool, flight)| ((name, &**tool), *flight)));
     }

@@ -15,6 +15,7 @@ use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 use super::label;
 use crate::event::template_of;
+use crate::sorting::SharedSort as _;
 
 /// Maximum width of a short name, in columns.
 pub(super) const MAX_WIDTH: usize = 16;
@@ -128,7 +129,7 @@ impl KnownNames {
         name_pods(&self.names, &mut shorts);
         // Number the remaining duplicates. Real names take precedence over aliases.
         let (mut taken, mut order) = (HashSet::new(), Vec::from_iter(0..shorts.len()));
-        order.sort_by_key(|at| self.names[*at].is_alias);
+        order.shared_sort_by_key(|at| self.names[*at].is_alias);
         for at in order {
             let mut number = at;
             while !taken.insert(shorts[at].clone()) {

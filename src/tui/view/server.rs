@@ -12,6 +12,7 @@ use crate::fleet::snapshot::calls::ToolRow;
 use crate::fleet::snapshot::{EntryState, Fleet, FleetEntry, ServerSummary};
 use crate::health::status_text::to_facts;
 use crate::masking::mask_text;
+use crate::sorting::SharedSort as _;
 use crate::text::human::{self, UNKNOWN, duration};
 use crate::tui::controls::Controls;
 use crate::wording::count;
@@ -193,7 +194,7 @@ pub(super) fn draw_all(fleet: &Fleet, pane: &mut Pane<'_>) {
     let load =
         |server: &ServerSummary| (server.status.calls.counts.calls, server.status.calls.counts.failures);
     let mut busy: Vec<_> = fleet.servers().filter(|(_, server)| load(server) > (0, 0)).collect();
-    busy.sort_by_key(|(_, server)| std::cmp::Reverse(load(server)));
+    busy.shared_sort_by_key(|(_, server)| std::cmp::Reverse(load(server)));
     let width = widest(busy.iter().map(|(entry, _)| &entry.name)).clamp(8, 40);
     pane.line(format!("{} CALLS  FAIL", column("SERVER", width)).dim());
     pane.lines(busy.into_iter().map(|(entry, server)| {

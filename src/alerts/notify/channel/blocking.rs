@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::net::tasks;
 use crate::output::network_sink::RequestError;
 
 /// Time limit of a request, including the connection.
@@ -11,7 +12,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 pub fn wait<T>(target: &str, request: impl Future<Output = T>) -> Result<T, RequestError> {
     let runtime = crate::net::local_runtime();
     let runtime = runtime.map_err(|cause| RequestError::unreachable(&cause))?;
-    let result = runtime.block_on(async { tokio::time::timeout(TIMEOUT, request).await });
+    let result = tasks::block_on(&runtime, async { tokio::time::timeout(TIMEOUT, request).await });
     // Dropping the runtime would wait for a hanging name lookup.
     runtime.shutdown_background();
     result.map_err(|_| RequestError::Retryable {

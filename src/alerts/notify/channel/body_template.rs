@@ -3,14 +3,13 @@
 //! The template sees the webhook format with capitalised field names, as in Alertmanager. All text is escaped for a JSON
 //! string beforehand, so log text cannot change the structure of the body.
 
-use std::collections::BTreeMap;
-
 use regex::Regex;
 use serde_json::Value;
 
 use crate::alerts::alert::{Alert, Labels};
 use crate::alerts::notify::notification::Notification;
 use crate::config::{Diags, Settings, secret_masking, suggest};
+use crate::sorting::IntoMap as _;
 
 use super::webhook;
 
@@ -50,7 +49,7 @@ impl BodyTemplate {
         let parsed = gotmpl::Template::new("body").max_range_iters(MAX_ITERATIONS).parse(text);
         let template =
             BodyTemplate { template: Box::new(parsed.map_err(|cause| cause.to_string())?), max_text };
-        let pairs: Labels = USUAL_KEYS.split(' ').map(|key| (key.to_owned(), key.to_owned())).collect();
+        let pairs: Labels = USUAL_KEYS.split(' ').map(|key| (key.to_owned(), key.to_owned())).into_map();
         for ends_at in [None, Some(0)] {
             let alert = Alert {
                 labels: pairs.clone(),
@@ -112,7 +111,7 @@ fn template_data(value: &Value, is_record: bool) -> gotmpl::Value {
         Value::Object(members) => {
             let name = |key: &str| if is_record { key[..1].to_uppercase() + &key[1..] } else { escape(key) };
             let members = members.iter().map(|(key, value)| (name(key), template_data(value, false)));
-            members.collect::<BTreeMap<_, _>>().into()
+            members.into_map().into()
         }
         other => other.as_i64().map_or(gotmpl::Value::Nil, gotmpl::Value::Int),
     }

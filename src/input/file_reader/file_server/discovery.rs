@@ -18,6 +18,7 @@ use super::super::text_file::TextFile;
 use super::super::{dir_index, resume, rotated_files, unwritten_zeros};
 use super::{FileServer, FileTarget, MAX_RENAMED_FILES, SlotState, TailContext, TailSlot};
 use crate::event::{Nanos, SECOND};
+use crate::sorting::SharedSort as _;
 
 /// How long the position of a removed file is kept after its partition ends, because sinks may still be delivering its
 /// events.
@@ -180,7 +181,7 @@ impl FileServer {
     fn reserve_moved(&self, cx: &TailContext<'_>, keys: &[String]) -> Vec<(FileId, String)> {
         let saved_position = |key: &String| serde_json::from_value::<FilePosition>(cx.sender.peek(key)?).ok();
         let mut positions: Vec<_> = keys.iter().filter_map(|key| Some((key, saved_position(key)?))).collect();
-        positions.sort_by_key(|(key, _)| parent_key(key).is_some());
+        positions.shared_sort_by_key(|(key, _)| parent_key(key).is_some());
         let is_at_path = |place: &FilePosition| {
             fs::metadata(&place.path).is_ok_and(|metadata| place.is_same_file(&metadata))
         };
@@ -247,7 +248,7 @@ impl FileServer {
         }
         let (mut new, mut rotated) = self.group(&all, cx);
         new.retain(|path| !saved_only || self.discovery.saved.contains(path));
-        new.sort_by_cached_key(|path| path.is_symlink());
+        new.shared_sort_by_key(|path| path.is_symlink());
         let (mut at_paths, mut fingerprints) = (None, FingerprintIndex::default());
         for path in new {
             if self.is_stopping() {
@@ -420,7 +421,7 @@ impl FileServer {
         let mut listings: HashMap<PathBuf, DirListing> = HashMap::new();
         // Renamed-file partitions come last, because their parents need their saved start offsets.
         let mut keys = cx.sender.unclaimed();
-        keys.sort_by_key(|key| parent_key(key).is_some());
+        keys.shared_sort_by_key(|key| parent_key(key).is_some());
         for key in keys {
             if self.is_stopping() {
                 return;

@@ -4,8 +4,8 @@
 //! * A queue has the key of the group that opened it. If more than [`MAX_QUEUES`] groups fail at once, they share queues.
 
 use std::collections::{BTreeMap, HashMap};
-use std::time::Instant;
 
+use tokio::time::Instant;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
 use crate::output::network_sink::{FrameRange, NetworkSink, Request, RequestFrame};

@@ -7,7 +7,9 @@
 //! Suspects stay unacknowledged in their batch or spool entry, so they survive a kill. The next process restarts the
 //! count.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use tokio::time::Instant;
 
 use crate::output::network_sink::Request;
 

@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::event::Nanos;
+use crate::sorting::SharedSort as _;
 
 use super::{AckedRanges, Spool, SpoolError, read_cursor, scan, segments};
 
@@ -56,7 +57,7 @@ impl Spool {
         let mut total = Spool::inspect_one(dir)?;
         let groups = std::fs::read_dir(dir.join("groups")).into_iter().flatten().flatten();
         let mut groups: Vec<PathBuf> = groups.map(|group| group.path()).collect();
-        groups.sort();
+        groups.shared_sort();
         for group in groups {
             let found = match Spool::inspect_one(&group) {
                 // The group's spool was drained and deleted in the meantime.

@@ -7,6 +7,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use crate::event::Nanos;
+use crate::sorting::SharedSort as _;
 
 use super::acks::AckedRanges;
 use super::{SpoolError, entry, invalid_file, io_error, signature_error};
@@ -32,7 +33,7 @@ pub(super) fn segments(dir: &Path) -> Result<Vec<(u64, PathBuf)>, SpoolError> {
         let number = path.file_stem().and_then(|stem| stem.to_str()).and_then(|stem| stem.parse().ok());
         found.push((number.ok_or_else(|| invalid_file(&path, "the file name is not a number"))?, path));
     }
-    found.sort();
+    found.shared_sort();
     Ok(found)
 }
 

@@ -19,6 +19,7 @@ use crate::event::{Level, Nanos, SECOND, json};
 use crate::input::exports::origin_fields;
 use crate::lexer::export_line::is_whole_export_line;
 use crate::lexer::{ansi, timestamp};
+use crate::sorting::{IntoMap as _, SharedSort as _};
 use crate::stages::fields::key_aliases::{KeyRole, role};
 
 /// The separators that may end a prefix, and the most parts that one may have.
@@ -359,7 +360,7 @@ fn to_records<'a>(sample: &[&'a [u8]]) -> Vec<SampledRecord<'a>> {
         if text.starts_with(b"{") {
             own.level = level_of_document(text);
         }
-        SampledRecord { text, fields: fields(text).into_iter().collect(), own }
+        SampledRecord { text, fields: fields(text).into_map(), own }
     };
     texts.map(to_record).collect()
 }
@@ -404,7 +405,7 @@ fn names(records: &[SampledRecord<'_>]) -> Vec<String> {
     }
 
     let mut names = Vec::from_iter(first_places);
-    names.sort_by_key(|(name, start)| (name.matches('.').count(), *start));
+    names.shared_sort_by_key(|(name, start)| (name.matches('.').count(), *start));
     names.into_iter().map(|(name, _)| name.clone()).collect()
 }
 
@@ -444,7 +445,7 @@ fn find_line_fields(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Ev
             candidates.push((rank, name, evidence));
         }
     }
-    candidates.sort_by_key(|(rank, ..)| Reverse(*rank));
+    candidates.shared_sort_by_key(|(rank, ..)| Reverse(*rank));
 
     let mut chosen: Vec<String> = Vec::new();
     for (_, name, evidence) in candidates {

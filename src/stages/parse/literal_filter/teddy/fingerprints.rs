@@ -4,6 +4,8 @@
 //!   positive.
 //! * The choice minimises false positives on a sample of typical server logs.
 
+use crate::sorting::SharedSort as _;
+
 /// Maximum window length in bytes.
 pub(super) const WINDOW: usize = 4;
 
@@ -39,7 +41,7 @@ pub(super) fn choose(literals: &[&[u8]], length: usize) -> Vec<LiteralWindow> {
     let mut chosen: Vec<Option<LiteralWindow>> = vec![None; literals.len()];
     // Longest first gave the fewest false positives on recorded logs.
     let mut order: Vec<usize> = (0..literals.len()).collect();
-    order.sort_by_key(|&number| std::cmp::Reverse(literals[number].len()));
+    order.shared_sort_by_key(|&number| std::cmp::Reverse(literals[number].len()));
     for _ in 0..ROUNDS {
         for &number in &order {
             chosen[number] = None;

@@ -25,7 +25,7 @@ pub(super) fn measure(state: &mut EngineState) {
 }
 
 /// Returns the mount point of a path, and the figures of its file system.
-pub(crate) fn file_system(path: &Path) -> Option<(String, rustix::fs::StatVfs)> {
+pub fn file_system(path: &Path) -> Option<(String, rustix::fs::StatVfs)> {
     let mut accessible =
         path.ancestors().filter_map(|dir| Some((dir, fs::metadata(dir).ok()?.dev()))).peekable();
     let (_, device) = *accessible.peek()?;

@@ -6,6 +6,7 @@ use crate::activity::periods::REMOVED_RETENTION;
 use crate::event::Nanos;
 use crate::platform::events::{ContainerAction, ContainerEvent};
 use crate::platform::recent_events::RecentEvents;
+use crate::sorting::SharedSort as _;
 
 /// Removed containers retained.
 const MAX_REMOVED: usize = 1024;
@@ -48,7 +49,7 @@ impl EventLog {
         for (id, own) in &mut self.0 {
             if listed.contains(id) { own.seen_at = now } else { unlisted.push(own.seen_at) }
         }
-        unlisted.sort_unstable();
+        unlisted.shared_sort();
         let surplus = unlisted.len().checked_sub(MAX_REMOVED).map(|at| unlisted[at]);
         let oldest = surplus.unwrap_or(Nanos::MIN).max(now - REMOVED_RETENTION);
         self.0.retain(|id, own| own.seen_at >= oldest || listed.contains(id));

@@ -7,7 +7,7 @@
 //! [`StatusCollector`] instead queries everything once.
 
 mod event_log;
-pub(crate) mod log_disk;
+pub mod log_disk;
 mod tracker;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -29,6 +29,7 @@ use crate::platform::recent_events::RecentEvents;
 use crate::platform::resource_usage::Machine;
 use crate::platform::status_collector::{DeploymentStatus, RunMeasurements, StatusCollector};
 use crate::platform::{Client, ClientError, Deployment, SharedBackend};
+use crate::sorting::SharedSort as _;
 
 /// Settings of an [`EngineWatch`].
 #[derive(Clone)]
@@ -124,7 +125,7 @@ impl EngineState {
 
     fn current(&self) -> impl Iterator<Item = &WatchedContainer> {
         let mut all: Vec<_> = self.containers.values().filter(|_| self.error.is_none()).collect();
-        all.sort_by_key(|known| {
+        all.shared_sort_by_key(|known| {
             (&known.deployment.name, known.deployment.namespace(), known.deployment.created)
         });
         all.into_iter()
