@@ -12,9 +12,9 @@ use crate::harness::{export, test_dir, wait_until};
 /// Memory limit for reading a flood, in KiB.
 const FLOOD_MEMORY: u64 = 175 * 1024;
 
-/// Prints numbered 1000-byte lines at full speed for a few seconds.
-const FLOOD: &str = "pad=$(printf '%0980d' 0); timeout 2 seq 100000000 | sed \"s/.*/<<flood-&>> $pad/\"; \
-    timeout 2 yes \"<<yes>> $pad\"; echo; echo the end; exec sleep 600";
+/// Prints 1000-byte lines at full speed, more than [`FLOOD_MEMORY`] can hold, and then one line more.
+const FLOOD: &str = "pad=$(printf '%0980d' 0); seq 100000 | sed \"s/.*/<<flood-&>> $pad/\"; \
+    yes \"<<yes>> $pad\" | head -n 100000; echo the end; exec sleep 600";
 
 fn floods(read: &str) {
     let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
@@ -35,7 +35,7 @@ fn floods(read: &str) {
     let stored = export::bytes(&dir.path().join("out.ndjson"));
     let lines = count(&log, b"\"stream\":\"stdout\"");
     println!("{read}: {lines} lines, {peak} KiB");
-    assert!(lines > 20_000, "that was no flood: {lines}");
+    assert_eq!(lines, 200_001);
     assert_eq!(count(&stored, b"\"stream\":\"stdout\""), lines, "{read}");
     assert_eq!(count(&stored, b"\"kind\":\"gap\""), 0, "{read}");
     assert!(peak < FLOOD_MEMORY, "{read}: {peak} KiB");

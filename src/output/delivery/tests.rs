@@ -240,8 +240,7 @@ fn deliver_timed(
         Ok(())
     };
     let ledgers: Vec<_> = batches.iter().map(|_| AckTracker::new(1)).collect();
-    let runtime = crate::net::local_runtime().unwrap();
-    let ended = runtime.block_on(async {
+    let ended = paused_runtime().block_on(async {
         let (sender, inbox) = unbounded_channel();
         let feed = async {
             for (bodies, tracker) in batches.iter().zip(&ledgers) {
@@ -292,6 +291,11 @@ fn deliver_timed(
     });
     let settled = ledgers.iter().map(|tracker| tracker.in_flight() == 0 && !tracker.is_lost(0)).collect();
     Outcome { ended, letters: letters.into_inner().unwrap(), counters, acked: settled }
+}
+
+/// A runtime whose clock advances only while every task waits, so no result depends on the machine's speed.
+fn paused_runtime() -> tokio::runtime::Runtime {
+    tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap()
 }
 
 fn batches(count: usize, each: usize) -> Vec<Vec<String>> {
@@ -878,7 +882,11 @@ fn poison_event_is_dead_lettered_and_blocks_nothing() {
             give_up_after: Duration::from_millis(200),
             ..fast_options()
         };
-        let outcome = deliver(&remote, &delivery, None, &batches(100, 10), None);
+        // Only the success of other events shows that this one is at fault, so they keep arriving.
+        let timing = Timing { pause: Duration::from_millis(5), ..Timing::default() };
+        let all = batches(100, 10);
+        let outcome =
+            deliver_timed(&remote, &delivery, storage_with(None), &all, timing, |_| Ok(()), || Ok(()));
         assert_eq!(outcome.ended, Delivered::All);
         let letter = ("{\"n\":123}".to_owned(), Some(500), "500: cannot digest this".to_owned());
         assert_eq!(outcome.letters, [letter], "{in_flight}");
@@ -1302,7 +1310,7 @@ fn groups_waiting_for_a_request_slot_do_not_spin() {
             queues.start_requests(&mut attempts, now);
             tokio::select! {
                 Some((queue, request, result)) = attempts.next() => queues.handle_result(queue, request, result),
-                () = tokio::time::sleep_until(queues.next_wakeup(now).into()) => {}
+                () = tokio::time::sleep_until(queues.next_wakeup(now)) => {}
             }
             turns += 1;
         }
