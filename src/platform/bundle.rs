@@ -12,6 +12,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use rustix::fs::{CWD, RenameFlags, renameat_with};
+
 use super::own_program::{BUNDLED_LOADER, Linkage, RUNNING_FILE};
 
 /// The file that starts mcpp.
@@ -21,6 +23,9 @@ pub const PROGRAM: &str = "mcpp";
 pub const DEFAULT_FOLDER: &str = ".local/share/mcpp/bundle";
 
 const LIBRARIES: &str = "lib";
+
+/// The directory with the new files, until they are in place.
+const STAGED: &str = ".mcpp-new";
 
 /// Marks a folder as a bundle.
 const MARK: &str = "mcpp-bundle.txt";
@@ -38,7 +43,7 @@ const NAME_SERVICES: [&str; 3] = ["libnss_files.so.2", "libnss_dns.so.2", "libre
 pub enum BundleError {
     /// This system or build has no bundles.
     #[error(
-        "cannot bundle this mcpp: that needs Linux on x86-64 or ARM64, with /proc; mount the mcpp of a Linux package instead"
+        "cannot bundle this mcpp: that needs a direct start on Linux for x86-64 or ARM64, with /proc; mount the mcpp of a Linux package instead"
     )]
     Unsupported,
     /// The running program is part of a bundle.
@@ -53,6 +58,14 @@ pub enum BundleError {
         /// The machine's loader.
         loader: PathBuf,
         /// Its error.
+        cause: io::Error,
+    },
+    /// The written bundle does not start.
+    #[error("cannot run the bundle {}: {cause}; name a folder whose file system allows programs", folder.display())]
+    Run {
+        /// The bundle's folder.
+        folder: PathBuf,
+        /// The system's error.
         cause: io::Error,
     },
     /// A file could not be copied.
@@ -117,17 +130,15 @@ pub fn write(folder: &Path) -> Result<(), BundleError> {
     if !is_empty && !folder.join(MARK).is_file() {
         return Err(BundleError::Occupied(folder.to_owned()));
     }
-    replace_files(folder, &parts).map_err(failed)
+    replace_files(folder, &parts).map_err(failed)?;
+    try_out(folder).map_err(|cause| BundleError::Run { folder: folder.to_owned(), cause })
 }
 
 /// The running program, its loader and its libraries.
 fn parts_of_running_program(loader: &Path) -> io::Result<Vec<Part>> {
     let program = format!("/proc/{}/exe", std::process::id());
-    let listing = Command::new(loader).args(["--list", &program]).env_remove("LD_PRELOAD").output()?;
-    if !listing.status.success() {
-        return Err(io::Error::other(String::from_utf8_lossy(&listing.stderr).trim().to_owned()));
-    }
-    let mut parts = listed_libraries(&listing.stdout);
+    let listing = succeed(Command::new(loader).args(["--list", &program]).env_remove("LD_PRELOAD"))?;
+    let mut parts = listed_libraries(&listing);
 
     let glibc = parts.iter().find(|part| part.name == "libc.so.6").map(|part| part.source.clone());
     for name in NAME_SERVICES {
@@ -165,35 +176,65 @@ fn listed_libraries(listing: &[u8]) -> Vec<Part> {
     parts
 }
 
-/// Puts the new files in place once all are written. Without `parts`, the running program is static.
+/// Writes the new files beside the old ones, and then puts them in place. Without `parts`, the running program is static.
 fn replace_files(folder: &Path, parts: &[Part]) -> io::Result<()> {
     fs::write(folder.join(MARK), MARK_TEXT)?;
+    fs::set_permissions(folder.join(MARK), Permissions::from_mode(0o644))?;
     open_to_all(folder)?;
 
-    let libraries = folder.join(LIBRARIES);
-    let (new_libraries, old_libraries) = (libraries.with_extension("new"), libraries.with_extension("old"));
-    // An interrupted run may have left these.
-    unless_missing(fs::remove_dir_all(&new_libraries))?;
-    unless_missing(fs::remove_dir_all(&old_libraries))?;
+    let (libraries, staged) = (folder.join(LIBRARIES), folder.join(STAGED));
+    // An interrupted run may have left it.
+    unless_missing(fs::remove_dir_all(&staged))?;
+    let replaced = stage(&staged, parts).and_then(|()| {
+        exchange(&staged.join(LIBRARIES), &libraries)?;
+        fs::rename(staged.join(PROGRAM), folder.join(PROGRAM))
+    });
 
-    fs::create_dir(&new_libraries)?;
-    open_to_all(&new_libraries)?;
+    let removed = unless_missing(fs::remove_dir_all(&staged));
+    replaced.and(removed)
+}
+
+fn stage(staged: &Path, parts: &[Part]) -> io::Result<()> {
+    let (libraries, program) = (staged.join(LIBRARIES), staged.join(PROGRAM));
+    fs::create_dir_all(&libraries)?;
+    open_to_all(&libraries)?;
     for part in parts {
-        copy(&part.source, &new_libraries.join(&part.name))?;
+        copy(&part.source, &libraries.join(&part.name))?;
     }
 
-    let new_program = folder.join(PROGRAM).with_extension("new");
     if parts.is_empty() {
-        copy(Path::new(RUNNING_FILE), &new_program)?;
-    } else {
-        fs::write(&new_program, LAUNCHER)?;
-        open_to_all(&new_program)?;
+        return copy(Path::new(RUNNING_FILE), &program);
+    }
+    fs::write(&program, LAUNCHER)?;
+    open_to_all(&program)
+}
+
+/// Gives the directory `new` the place of `old`. Where the file system can swap them, a starting container always finds one.
+fn exchange(new: &Path, old: &Path) -> io::Result<()> {
+    if renameat_with(CWD, new, CWD, old, RenameFlags::EXCHANGE).is_ok() {
+        return Ok(());
     }
 
-    unless_missing(fs::rename(&libraries, &old_libraries))?;
-    fs::rename(&new_libraries, &libraries)?;
-    fs::rename(&new_program, folder.join(PROGRAM))?;
-    unless_missing(fs::remove_dir_all(&old_libraries))
+    unless_missing(fs::remove_dir_all(old))?;
+    fs::rename(new, old)
+}
+
+/// Runs the bundle once. A bind mount keeps options such as `noexec`, so a container would fail alike.
+fn try_out(folder: &Path) -> io::Result<()> {
+    succeed(Command::new(folder.join(PROGRAM)).arg("--version")).map(drop)
+}
+
+/// Returns the output of a command, or its complaint as the error.
+fn succeed(command: &mut Command) -> io::Result<Vec<u8>> {
+    let output = command.output()?;
+    if !output.status.success() {
+        return Err(io::Error::other(format!(
+            "{} ({})",
+            String::from_utf8_lossy(&output.stderr).trim(),
+            output.status
+        )));
+    }
+    Ok(output.stdout)
 }
 
 /// Copies a file with its time, by which [`is_current`] knows the program.
@@ -213,15 +254,6 @@ fn unless_missing(result: io::Result<()>) -> io::Result<()> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         other => other,
-    }
-}
-
-/// Gives `command` the `LD_` variables back that the launcher has hidden from the bundle's loader.
-pub fn restore_loader_variables(command: &mut Command) {
-    for (hidden, value) in std::env::vars_os() {
-        if let Some(rest) = hidden.as_bytes().strip_prefix(b"LD-") {
-            command.env_remove(&hidden).env(OsStr::from_bytes(&[b"LD_", rest].concat()), value);
-        }
     }
 }
 

@@ -175,6 +175,7 @@ impl Server {
 /// The file with which the relay runs itself again, on Linux.
 fn own_program() -> Option<PathBuf> {
     if let Linkage::Bundled(folder) = Linkage::detect() {
+        // The running file is the loader, which only the launcher can start properly.
         return Some(folder.join(bundle::PROGRAM));
     }
 
@@ -249,12 +250,7 @@ pub fn exec_server(arguments: &[OsString]) -> RelayError {
     if relay.to_str() != Some(&std::os::unix::process::parent_id().to_string()) {
         return io::Error::other("the relay has exited").into();
     }
-
-    let mut server = Command::new(program);
-    if matches!(Linkage::detect(), Linkage::Bundled(_)) {
-        bundle::restore_loader_variables(&mut server);
-    }
-    program_error(program, server.args(arguments).exec())
+    program_error(program, Command::new(program).args(arguments).exec())
 }
 
 fn program_error(program: &OsString, cause: io::Error) -> RelayError {

@@ -56,8 +56,8 @@ fn bundle_is_renewed_in_place_for_any_user_after_an_interrupted_run() {
     assert!(strict.output().unwrap().status.success());
 
     let inode = fs::metadata(&folder).unwrap().ino();
-    fs::create_dir(folder.join("lib.new")).unwrap();
-    write_file(&folder, "lib.new/partial", "");
+    fs::create_dir_all(folder.join(".mcpp-new/lib")).unwrap();
+    write_file(&folder, ".mcpp-new/lib/partial", "");
     write_file(&folder, "lib/outdated.so", "");
     write_file(&folder, "rules.yaml", "");
     assert!(strict.output().unwrap().status.success());
@@ -71,6 +71,62 @@ fn bundle_is_renewed_in_place_for_any_user_after_an_interrupted_run() {
     for name in needed {
         assert_eq!(fs::metadata(folder.join(&name)).unwrap().mode() & 0o777, 0o755, "{name}");
     }
+}
+
+#[test]
+fn every_program_that_a_bundle_starts_gets_the_loader_variables() {
+    let dir = test_dir();
+    let folder = dir.path().join("bundle");
+    write_bundle(&folder);
+
+    let mut tools = isolated(folder.join("mcpp"));
+    tools.args(["tools", "--", "sh", "-c", "echo $LD_LIBRARY_PATH >seen"]).env("LD_LIBRARY_PATH", "/opt/a");
+    tools.current_dir(dir.path()).output().unwrap();
+    assert_eq!(fs::read_to_string(dir.path().join("seen")).unwrap(), "/opt/a\n");
+}
+
+#[test]
+fn relays_start_while_their_bundle_is_renewed() {
+    let dir = test_dir();
+    let folder = dir.path().join("bundle");
+    write_bundle(&folder);
+
+    std::thread::scope(|scope| {
+        let renewing = scope.spawn(|| (0..4).for_each(|_| write_bundle(&folder)));
+        while !renewing.is_finished() {
+            let mut relay = isolated(folder.join("mcpp"));
+            relay.args(["wrap", "--", "sh", "-c", "exit $LD_CODE"]).env("LD_CODE", "7");
+            let output = relay.output().unwrap();
+            assert_eq!(output.status.code(), Some(7), "{}", String::from_utf8_lossy(&output.stderr));
+        }
+    });
+}
+
+#[test]
+fn mcpp_that_a_loader_has_started_does_not_bundle_the_loader() {
+    let dir = test_dir();
+    let folder = dir.path().join("bundle");
+    write_bundle(&folder);
+    let loader = dir.path().join("ld.so");
+    fs::rename(folder.join("lib/mcpp-loader"), &loader).unwrap();
+
+    let other = dir.path().join("other");
+    let output = isolated(loader).arg(folder.join("lib/mcpp")).arg("bundle").arg(&other).output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains("needs a direct start"), "{output:?}");
+    assert!(output.status.code() == Some(1) && !other.exists());
+}
+
+#[test]
+#[ignore = "needs root"]
+fn bundle_on_a_file_system_without_programs_is_an_error() {
+    let dir = test_dir();
+    let script = "mount -t tmpfs -o noexec tmpfs \"$2\" && exec \"$1\" bundle \"$2\"";
+    let mut unshare = isolated("unshare");
+    unshare.args(["--mount", "sh", "-c", script, "sh", env!("CARGO_BIN_EXE_mcpp")]).arg(dir.path());
+
+    let output = unshare.output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains("cannot run the bundle"), "{output:?}");
+    assert_eq!(output.status.code(), Some(1));
 }
 
 #[test]

@@ -2,7 +2,6 @@
 
 use super::error_mark::{Place, place_of_error};
 use crate::event::{Batch, Cell, Field, Level, NO_TIME, RecordField, RowFlags, Value};
-use crate::sorting::SharedSort as _;
 use crate::stages::extract::duration::unit_of_key;
 use crate::stages::fields::key_aliases::{KeyRole, role};
 use crate::stages::parse::formats::own_level;
@@ -214,7 +213,7 @@ fn levels_behind_carriage_returns(batch: &Batch, at: usize) -> Vec<Level> {
     if !levels.is_empty() && row.flags.has(RowFlags::TRUNCATED) {
         return Level::ALL.to_vec();
     }
-    levels.shared_sort();
+    levels.sort_unstable();
     levels.dedup();
     levels
 }

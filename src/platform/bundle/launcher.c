@@ -1,7 +1,7 @@
 /* The program `mcpp` of a bundle. It starts `lib/mcpp` through the bundle's own loader and libraries.
  *
  * It uses no C library, so it runs in any image. An image's LD_PRELOAD and its like name the image's libraries, which
- * the bundle's loader cannot use. The launcher therefore renames LD_NAME to LD-NAME, and mcpp restores them for the server.
+ * the bundle's loader cannot use. The launcher therefore renames LD_NAME to LD-NAME, and loader_variables.c restores them.
  */
 #include <sys/syscall.h>
 

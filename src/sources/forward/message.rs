@@ -14,7 +14,6 @@ use super::record::{MAX_NAME_BYTES, Record, RelayedLine, TextMember};
 use crate::event::envelope::text_members;
 use crate::event::{NO_TIME, Nanos, Origin, OutputStream, SECOND, template_of};
 use crate::input::receiver::{ContentEncoding, Refusal, buffer_limit};
-use crate::sorting::SharedSort as _;
 use crate::sources::container_files::container_origin;
 
 /// The label with the tag.
@@ -234,7 +233,7 @@ impl Converter {
             }
         }
         // Go writes the members of a map in any order.
-        labels.shared_sort();
+        labels.sort();
         let origin = container_origin(&lossy(id), Some(&lossy(name)), None, labels).into();
         let Some(part) = get(b"partial_id") else {
             self.add_text(&origin, text, stream, time, out);
