@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::harness::services::{BUSYBOX, Engine, docker, podman, unique};
 use crate::harness::{export, isolated, mcpp, test_dir, wait_until, write_file};
-use crate::packaging::{ANSWER, request};
+use crate::packaging::request;
 
 fn write_bundle(folder: &Path) {
     mcpp(["bundle"]).args([folder]).output().assert_code(0).assert_stderr_contains("/mcpp/mcpp");
@@ -152,7 +152,8 @@ fn advice(engine: &Engine, container: &str, home: &str) -> (String, String) {
 fn doctors_advice_wraps_a_server_without_a_c_library(engine: &Engine) {
     let dir = test_dir();
     let home = dir.path().to_str().unwrap();
-    let script = format!("{ANSWER}; read -r request; answer; echo \"preloads $LD_PRELOAD\" >&2; exit 7");
+    let answer = r#"{"jsonrpc":"2.0","id":1,"result":{"content":[]}}"#;
+    let script = format!("read -r request; echo '{answer}'; echo \"preloads $LD_PRELOAD\" >&2; exit 7");
     let plain = engine.shell(unique("plain"), &script).option("--interactive").start();
 
     let (description, snippet) = advice(engine, plain.name(), home);
@@ -161,15 +162,22 @@ fn doctors_advice_wraps_a_server_without_a_c_library(engine: &Engine) {
     let (description, same_snippet) = advice(engine, plain.name(), home);
     assert!(!description.contains("; first ") && same_snippet == snippet, "{description}");
 
-    let docker =
-        format!("docker --host {} run --rm -i --network none --read-only --user 65534", engine.host());
+    let name = unique("advised");
+    let docker = format!(
+        "docker --host {} run --name {name} -i --network none --read-only --user 65534",
+        engine.host()
+    );
     let input = write_file(dir.path(), "input", request(1, "ship") + "\n");
     let mut shell = isolated("sh");
     shell.args(["-c", &format!("{docker} -e LD_PRELOAD=/bin/sh {snippet}")]);
     let output = shell.stdin(Stdio::from(fs::File::open(input).unwrap())).output().unwrap();
 
+    // Docker's client does not pass on the exit code of Podman's container.
+    let code = engine.cli(["wait", &name]);
+    engine.cli(["rm", &name]);
+
     let stderr = String::from_utf8(output.stderr).unwrap();
-    assert_eq!((output.status.code(), export::parse(&output.stdout).len()), (Some(7), 1), "{stderr}");
+    assert_eq!((code.trim(), export::parse(&output.stdout).len()), ("7", 1), "{stderr}");
     assert!(stderr.contains("preloads /bin/sh") && !stderr.contains("ld.so"), "{stderr}");
     assert!(stderr.lines().any(|line| line.contains("mcpp.call") && line.contains("ship")), "{stderr}");
 

@@ -119,7 +119,7 @@ static STATIC_MCPP: LazyLock<String> = LazyLock::new(|| {
 });
 
 /// Defines `answer`, which prints the response to the call in `$request`. The tool `break` fails.
-pub const ANSWER: &str = r#"answer() {
+const ANSWER: &str = r#"answer() {
     id=${request#*\"id\":}; failed=false; case $request in *break*) failed=true; esac
     echo "{\"jsonrpc\":\"2.0\",\"id\":${id%%,*},\"result\":{\"content\":[],\"isError\":$failed}}"
 }"#;
