@@ -185,13 +185,6 @@ impl Details {
     pub fn serves_one_client(&self) -> bool {
         self.auto_remove && self.uses_stdio() && !self.publishes_ports
     }
-
-    /// The midpoint between the previous run and the latest one, if the container was restarted. The engine timestamps
-    /// a run's first lines before its start time and its last lines after its finish time.
-    pub fn last_run_boundary(&self) -> Option<Nanos> {
-        let (ended, began) = (self.finished?, self.started?);
-        (0 < ended && ended < began).then_some(ended + (began - ended) / 2)
-    }
 }
 
 /// A container's lifecycle state.
@@ -444,6 +437,20 @@ impl Deployment {
     /// Whether it is running or paused.
     pub fn has_processes(&self) -> bool {
         matches!(self.state, ContainerState::Running | ContainerState::Paused)
+    }
+
+    /// The midpoint between the previous run and the present one, if the container was restarted. The engine timestamps
+    /// a run's first lines before its start time and its last lines after its finish time.
+    pub fn last_run_boundary(&self) -> Option<Nanos> {
+        // After an exit, both times are those of one run. A busy engine records a short run's start after its end.
+        if !self.has_processes() {
+            return None;
+        }
+
+        let details = self.details.as_ref()?;
+        let ended = details.finished?;
+        let began = details.started?;
+        (0 < ended && ended < began).then_some(ended + (began - ended) / 2)
     }
 
     /// The metadata attached to this container's events.

@@ -6,11 +6,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use crate::harness::containers::*;
+use crate::harness::mock_engine::{MockEngine, Reply};
 use crate::harness::mock_server::{HttpReply, MockServer};
 use crate::harness::scrape::Scraper;
 use crate::harness::services::{Container, docker, unique};
-use crate::harness::{Process, WAIT_TIMEOUT, export, require_failpoints, test_dir, wait_until};
-use serde_json::Value;
+use crate::harness::{
+    Process, WAIT_TIMEOUT, export, mcpp, require_failpoints, test_dir, wait_until, write_file,
+};
+use serde_json::{Value, json};
 
 fn follows_container_lifecycle(read: &str) {
     let (engine, dir, mark) = (docker(), test_dir(), unique("mark"));
@@ -80,6 +83,53 @@ fn file_and_api_events_match_including_long_lines_and_ttys() {
     }
     assert_eq!(all[0].len(), 12, "{:?}", all[0]);
     assert!(all[0] == all[1], "{:#?}", all);
+}
+
+/// The events of a container whose recorded start follows its recorded end, with a traceback across both times.
+fn events_around_a_start(state: &str, read: &str) -> Vec<Value> {
+    let dir = test_dir();
+    let mut file = String::new();
+    let mut response = b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n".to_vec();
+    for (time, text) in [
+        ("2026-01-27T16:47:00.100Z", "Traceback (most recent call last):\n"),
+        ("2026-01-27T16:47:00.100Z", "  File \"server.py\", line 1, in <module>\n"),
+        ("2026-01-27T16:47:00.104Z", "KeyError: 'TOKEN'\n"),
+    ] {
+        file += &format!("{}\n", json!({ "log": text, "stream": "stderr", "time": time }));
+        let record = format!("{time} {text}");
+        response.extend([2, 0, 0, 0]);
+        response.extend((record.len() as u32).to_be_bytes());
+        response.extend(record.bytes());
+    }
+
+    let inspected = json!({
+        "Id": "short",
+        "Name": "short",
+        "LogPath": write_file(dir.path(), "log", file),
+        "State": { "Status": state, "FinishedAt": "2026-01-27T16:47:00.101Z", "StartedAt": "2026-01-27T16:47:00.103Z" },
+    });
+    let listed = json!([{ "Id": "short", "Names": ["short"], "State": state }]);
+    let engine = MockEngine::with_containers(listed, move |path| match path.split('?').next()? {
+        "/containers/short/json" => Some(Reply::Json(200, inspected.clone())),
+        "/containers/short/logs" => Some(Reply::Bytes(response.clone())),
+        _ => None,
+    });
+
+    let settings = format!("targets: [short], read: {read}");
+    let pipeline = pipeline_with(dir.path(), &settings, "stages: [parse: auto]\n", "");
+    mcpp(["run", &pipeline, "--once"]).env("DOCKER_HOST", &engine.host()).output().assert_code(0);
+    stored(dir.path())
+}
+
+/// A real engine records such times only under load.
+#[test]
+fn a_start_recorded_after_the_exit_is_no_restart() {
+    for read in ["file", "api"] {
+        for (state, records) in [("exited", 1), ("restarting", 1), ("running", 2)] {
+            let events = events_around_a_start(state, read);
+            assert_eq!(events.len(), records, "{state}, {read}: {events:?}");
+        }
+    }
 }
 
 fn rotated_away_while_down(read: &str) {
@@ -506,7 +556,7 @@ fn renamed_container_continues_under_its_new_name() {
 #[test]
 #[ignore = "needs docker"]
 fn readyz_fails_until_the_container_engine_is_reachable() {
-    use crate::harness::{mcpp, scrape, write_file};
+    use crate::harness::scrape;
     let (dir, port) = (test_dir(), scrape::port());
     let socket = dir.path().join("engine.sock");
     let source =

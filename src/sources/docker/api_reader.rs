@@ -310,7 +310,7 @@ impl ApiReader {
         ApiReader {
             splitter: RecordSplitter::new(terminal, shared.max_line_bytes),
             cursor: ReplayCursor::after(streams)
-                .with_run_boundary(details.and_then(Details::last_run_boundary))
+                .with_run_boundary(container.last_run_boundary())
                 .with_rewinds(history.is_some() && is_old_engine),
             id: container.id.clone(),
             sender,

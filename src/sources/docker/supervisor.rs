@@ -739,9 +739,9 @@ impl Supervisor {
                     && start_time == Some(self.started_at)
                     && unix_now() - self.started_at < PROMPT_START;
                 self.files.add(&path, &known.deployment, held, start_time.filter(|_| !skips_to_end));
-                let boundary =
-                    known.deployment.details.as_ref().and_then(|details| details.last_run_boundary());
-                if let Some(boundary) = boundary.filter(|_| saved.is_none()) {
+                if saved.is_none()
+                    && let Some(boundary) = known.deployment.last_run_boundary()
+                {
                     // Only without a saved position, which could be on either side of the boundary.
                     self.files.add_run_boundary(id, RunBoundary::End(boundary));
                 }
