@@ -54,7 +54,7 @@ use std::ffi::OsString;
 use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
-use clap::{Args, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{ArgMatches, Args, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::checkpoint::locations;
 use crate::relay::child;
@@ -245,11 +245,7 @@ pub fn main(args: impl IntoIterator<Item = OsString>, commit: &str) -> u8 {
     if args.get(1).is_some_and(|first| first == child::EXEC_ARGUMENT) {
         return CommandError::from(child::exec_server(&args[2..])).print();
     }
-    let mut root = command();
-    if !commit.is_empty() {
-        root = root.version(format!("{} ({commit})", env!("CARGO_PKG_VERSION")));
-    }
-    let matches = match env_vars::parse(root, &args) {
+    let matches = match parse(&args, commit) {
         Ok(matches) => matches,
         Err(error) => {
             let code = if error.use_stderr() { USAGE } else { DONE };
@@ -285,6 +281,20 @@ pub fn main(args: impl IntoIterator<Item = OsString>, commit: &str) -> u8 {
         tracing::debug!(%cause, "cannot raise the open file limit");
     }
     dispatch(cli).unwrap_or_else(CommandError::print)
+}
+
+/// Parses a command line. clap returns the help and the version as errors.
+fn parse(args: &[OsString], commit: &str) -> Result<ArgMatches, clap::Error> {
+    // Laying out the help takes longer than parsing, and only an error shows it.
+    if let Ok(matches) = command_without_layout().try_get_matches_from(args) {
+        return Ok(matches);
+    }
+
+    let mut root = command();
+    if !commit.is_empty() {
+        root = root.version(format!("{} ({commit})", env!("CARGO_PKG_VERSION")));
+    }
+    env_vars::parse(root, args)
 }
 
 fn dispatch(cli: Cli) -> CommandResult {
@@ -334,7 +344,11 @@ fn dispatch(cli: Cli) -> CommandResult {
 
 /// Builds the clap command, with an `MCPP_` variable for every flag.
 pub fn command() -> Command {
-    help::lay_out(env_vars::bind(Cli::command(), "MCPP_"))
+    help::lay_out(command_without_layout())
+}
+
+fn command_without_layout() -> Command {
+    env_vars::bind(Cli::command(), "MCPP_")
 }
 
 /// Initialises mcpp's own log: one line per entry on stderr.
