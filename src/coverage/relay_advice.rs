@@ -34,6 +34,9 @@ const UNNAMED_NETWORKS: [&str; 4] = ["bridge", "host", "none", "podman"];
 /// Follows each new address for clients, which refuse a server whose OAuth metadata names another one.
 const OAUTH: &str = ", and if the server uses OAuth, make that its resource URL";
 
+/// The programs of s6-overlay, BusyBox, SysV, systemd, runit and OpenRC that work only as PID 1.
+const INIT_PROGRAMS: [&str; 4] = ["init", "systemd", "runit-init", "openrc-init"];
+
 /// Stands for a command that mcpp cannot know.
 const UNKNOWN_COMMAND: [&str; 2] = ["COMMAND", "ARGS…"];
 
@@ -346,7 +349,23 @@ impl ContainerChange<'_> {
                 );
             }
         }
-        remarks + &self.installation.preparation() + &self.final_check()
+        remarks + &self.init_remark() + &self.installation.preparation() + &self.final_check()
+    }
+
+    /// The alternative for an image with an init system, with a leading separator. The name alone does not prove one.
+    fn init_remark(&self) -> String {
+        let program = self.command[0].as_str();
+        if !INIT_PROGRAMS.iter().any(|name| Path::new(program).ends_with(name)) {
+            return String::new();
+        }
+
+        format!(
+            "; if {} is an init system, which must be PID 1, keep the entry point and the command, and put `{} {}` \
+             before the server's command where that system starts it",
+            shell_line([program]),
+            self.installation.entry_point(),
+            self.relay().join(" "),
+        )
     }
 
     /// The step that tests a proxy, with a leading separator.
@@ -434,16 +453,16 @@ impl ContainerChange<'_> {
         let (listen, upstream) = (format!("0.0.0.0:{port}"), format!("http://{server}:{port}"));
         let docker =
             ["docker", "run", "-d", "--name", &name, "--network", self.named_network()?, "-v", &volume];
-        // With the label, `status` and `monitor` report the proxy's own exit.
-        let image =
-            ["--label", "mcpp.collect=true", "--entrypoint", self.installation.entry_point(), self.image()];
+        // With the label, `status` and `monitor` report the proxy's own exit. The image's health check is the server's.
+        let watching = ["--no-healthcheck", "--label", "mcpp.collect=true"];
+        let image = ["--entrypoint", self.installation.entry_point(), self.image()];
         let proxy = ["proxy", "--as", server, "--listen", &listen, "--upstream", &upstream];
         let description = format!(
             "leave the server as it is, start a proxy container, and point clients to {name}:{port}{OAUTH}{}{}",
             self.installation.preparation(),
             self.final_check(),
         );
-        let snippet = shell_line(docker.into_iter().chain(image).chain(proxy));
+        let snippet = shell_line(docker.into_iter().chain(watching).chain(image).chain(proxy));
         Some(complete_fix("relay_sidecar", PasteTarget::Shell, &description, &snippet))
     }
 }

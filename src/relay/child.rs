@@ -30,8 +30,19 @@ use crate::platform::own_program::{Linkage, RUNNING_FILE};
 /// The first argument with which the relay runs itself to start the server; see [`exec_server`].
 pub const EXEC_ARGUMENT: &str = "__exec";
 
-const FORWARDED: [Signal; 6] =
-    [Signal::TERM, Signal::INT, Signal::HUP, Signal::QUIT, Signal::USR1, Signal::USR2];
+/// The named signals with which one process asks something of another. An image may choose any of them as its stop signal.
+const FORWARDED: &[Signal] = &[
+    Signal::TERM,
+    Signal::INT,
+    Signal::HUP,
+    Signal::QUIT,
+    Signal::USR1,
+    Signal::USR2,
+    Signal::ALARM,
+    Signal::WINCH,
+    #[cfg(target_os = "linux")]
+    Signal::POWER,
+];
 
 /// How long an unfinished line of the server's stderr waits for its end, so that no call line splits it.
 const LINE_TIMEOUT: Duration = Duration::from_millis(100);
@@ -149,10 +160,11 @@ impl Server {
     /// Waits for a signal and forwards it. Returns whether it asks to stop.
     async fn forward_next_signal(&mut self) -> bool {
         let origin = self.signals.recv().await.expect("the signal thread outlives its receiver");
-        if let Some(signal) = FORWARDED.into_iter().find(|signal| signal.as_raw() == origin.signal) {
+        if let Some(&signal) = FORWARDED.iter().find(|signal| signal.as_raw() == origin.signal) {
             // A terminal signals the whole process group, and many servers take a second Ctrl-C as "force quit".
-            let is_typed = origin.cause == Cause::Kernel && matches!(signal, Signal::INT | Signal::QUIT);
-            if !(is_typed && getpgid(Some(self.pid)) == Ok(getpgrp())) {
+            let is_from_terminal =
+                origin.cause == Cause::Kernel && matches!(signal, Signal::INT | Signal::QUIT | Signal::WINCH);
+            if !(is_from_terminal && getpgid(Some(self.pid)) == Ok(getpgrp())) {
                 // The server may just have exited.
                 _ = kill_process(self.pid, signal);
             }
@@ -186,7 +198,7 @@ fn own_program() -> Option<PathBuf> {
 /// Installs handlers for the forwarded signals and for the exit of a child.
 fn receive_signals() -> io::Result<mpsc::Receiver<Origin>> {
     let mut signals =
-        SignalsInfo::<WithOrigin>::new(FORWARDED.into_iter().chain([Signal::CHILD]).map(Signal::as_raw))?;
+        SignalsInfo::<WithOrigin>::new(FORWARDED.iter().copied().chain([Signal::CHILD]).map(Signal::as_raw))?;
     let (sender, receiver) = mpsc::channel(1);
     let pass_on = move || signals.forever().try_for_each(|origin| sender.blocking_send(origin));
     std::thread::Builder::new().name("signals".to_owned()).spawn(pass_on)?;

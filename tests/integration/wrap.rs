@@ -97,7 +97,7 @@ fn missing_program_is_named_and_exits_like_a_shell() {
 
 #[test]
 fn signals_reach_the_server_and_a_kill_ends_it() {
-    for signal in ["TERM", "HUP", "USR1"] {
+    for signal in ["TERM", "HUP", "USR1", "ALRM", "WINCH", "PWR"] {
         let process =
             wrap_shell(&format!("trap 'echo bye; exit 7' {signal}; echo up; while :; do sleep 0.05; done"))
                 .start_open(true);

@@ -45,6 +45,18 @@ fn stdio_server_is_wrapped_with_its_entry_point_and_command() {
 }
 
 #[test]
+fn an_init_system_gets_the_relay_behind_it() {
+    for (program, is_init) in
+        [("/init", true), ("init", true), ("/lib/systemd/systemd", true), ("dumb-init", false)]
+    {
+        let details = Details { open_stdin: true, ..command(&[program], &["serve"]) };
+        for fix in advise(&shop(Vec::new()), &details) {
+            assert_eq!(fix.description.contains("put `/mcpp wrap --` before"), is_init, "{fix:?}");
+        }
+    }
+}
+
+#[test]
 fn published_port_moves_to_the_proxy() {
     let ports = vec![port(8000, Some(("0.0.0.0", 80))), port(8000, Some(("::", 80))), port(18000, None)];
     let all = advise(&shop(ports), &command(&[], &["python", "a.py"]));
@@ -105,6 +117,7 @@ fn clients_of_an_unpublished_port_get_a_new_address() {
         "{all:?}"
     );
     assert!(all[2].snippet.contains("--network backend "), "{all:?}");
+    assert!(all[2].snippet.contains(" --no-healthcheck "), "{all:?}");
     assert!(all[2].snippet.ends_with("proxy --as shop --listen 0.0.0.0:8000 --upstream http://shop:8000"));
     let all = in_network("host");
     assert!(all.len() == 2 && all[0].snippet.contains("--listen 127.0.0.1:18000"), "{all:?}");
