@@ -55,6 +55,7 @@ fn rearrange(mut order: Vec<usize>, swap: &mut dyn FnMut(usize, usize)) {
         while order[place] != start {
             let source = order[place];
             swap(place, source);
+            // This marks the place as done, so that no later start follows the cycle again.
             order[place] = place;
             place = source;
         }
@@ -101,7 +102,9 @@ mod tests {
     proptest! {
         #[test]
         fn results_are_those_of_the_standard_library(pairs in prop::collection::vec((0..9u8, any::<u8>()), 0..80)) {
-            let (mut by_key, mut by_comparison, mut expected) = (pairs.clone(), pairs.clone(), pairs.clone());
+            let mut by_key = pairs.clone();
+            let mut by_comparison = pairs.clone();
+            let mut expected = pairs.clone();
             by_key.shared_sort_by_key(|pair| pair.0);
             by_comparison.shared_sort_by(|a, b| a.0.cmp(&b.0));
             expected.sort_by_key(|pair| pair.0);

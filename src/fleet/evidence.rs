@@ -68,7 +68,8 @@ pub(crate) fn installation(is_remote: bool) -> Installation {
         Linkage::Static => (program.clone(), MountedKind::Static),
         Linkage::Bundled(folder) => (folder, MountedKind::Bundle),
         _ if bundle::is_current(&default_folder) => (default_folder, MountedKind::Bundle),
-        _ if copied.is_file() => (copied, MountedKind::Static),
+        // A user who has changed to a bundle no longer updates the copy.
+        _ if copied.is_file() && !bundle::exists(&default_folder) => (copied, MountedKind::Static),
         _ if bundle::is_supported(&linkage) => (default_folder, MountedKind::MissingBundle),
         _ => (copied, MountedKind::MissingStatic),
     };

@@ -22,7 +22,8 @@ pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
 
 /// Like `Runtime::block_on`, with one copy for all result types.
 pub fn block_on<T>(runtime: &Runtime, work: impl Future<Output = T>) -> T {
-    let (work, mut result) = (Box::pin(work), None);
+    let work = Box::pin(work);
+    let mut result = None;
     run_to_end(runtime, Box::pin(async { result = Some(work.await) }));
     result.expect("the future has ended")
 }

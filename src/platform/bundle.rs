@@ -102,6 +102,11 @@ pub fn is_supported(linkage: &Linkage) -> bool {
     }
 }
 
+/// Whether `mcpp bundle` has written to `folder`.
+pub fn exists(folder: &Path) -> bool {
+    folder.join(MARK).is_file()
+}
+
 /// Whether `folder` has a bundle of the running, dynamically linked program.
 pub fn is_current(folder: &Path) -> bool {
     let version = |path: &Path| fs::metadata(path).and_then(|file| Ok((file.len(), file.modified()?))).ok();
@@ -127,11 +132,14 @@ pub fn write(folder: &Path) -> Result<(), BundleError> {
     drop(lock.lock());
 
     let is_empty = fs::read_dir(folder).map_err(failed)?.next().is_none();
-    if !is_empty && !folder.join(MARK).is_file() {
+    if !is_empty && !exists(folder) {
         return Err(BundleError::Occupied(folder.to_owned()));
     }
-    replace_files(folder, &parts).map_err(failed)?;
-    try_out(folder).map_err(|cause| BundleError::Run { folder: folder.to_owned(), cause })
+
+    let staged = folder.join(STAGED);
+    let replaced = replace_files(folder, &staged, &parts);
+    let removed = unless_missing(fs::remove_dir_all(&staged)).map_err(failed);
+    replaced.and(removed)
 }
 
 /// The running program, its loader and its libraries.
@@ -159,13 +167,11 @@ fn listed_libraries(listing: &[u8]) -> Vec<Part> {
     let mut parts = Vec::new();
     for line in listing.split(|byte| *byte == b'\n') {
         let line = line.trim_ascii();
-        let (Some(arrow), Some(address)) =
-            (memchr::memmem::find(line, b" => /"), memchr::memmem::rfind(line, b" (0x"))
-        else {
-            continue;
-        };
+        let Some(arrow) = memchr::memmem::find(line, b" => /") else { continue };
+        let Some(address) = memchr::memmem::rfind(line, b" (0x") else { continue };
 
-        let (name, source) = (&line[..arrow], line.get(arrow + b" => ".len()..address).unwrap_or_default());
+        let name = &line[..arrow];
+        let source = line.get(arrow + b" => ".len()..address).unwrap_or_default();
         if !name.contains(&b'/') {
             parts.push(Part {
                 name: OsStr::from_bytes(name).into(),
@@ -176,26 +182,30 @@ fn listed_libraries(listing: &[u8]) -> Vec<Part> {
     parts
 }
 
-/// Writes the new files beside the old ones, and then puts them in place. Without `parts`, the running program is static.
-fn replace_files(folder: &Path, parts: &[Part]) -> io::Result<()> {
-    fs::write(folder.join(MARK), MARK_TEXT)?;
-    fs::set_permissions(folder.join(MARK), Permissions::from_mode(0o644))?;
-    open_to_all(folder)?;
+/// Writes the new files to `staged`, and puts them in place only if they run.
+fn replace_files(folder: &Path, staged: &Path, parts: &[Part]) -> Result<(), BundleError> {
+    let failed = |cause| BundleError::Write { folder: folder.to_owned(), cause };
+    mark(folder).map_err(failed)?;
+    stage(staged, parts).map_err(failed)?;
+    try_out(staged).map_err(|cause| BundleError::Run { folder: folder.to_owned(), cause })?;
 
-    let (libraries, staged) = (folder.join(LIBRARIES), folder.join(STAGED));
-    // An interrupted run may have left it.
-    unless_missing(fs::remove_dir_all(&staged))?;
-    let replaced = stage(&staged, parts).and_then(|()| {
-        exchange(&staged.join(LIBRARIES), &libraries)?;
-        fs::rename(staged.join(PROGRAM), folder.join(PROGRAM))
-    });
-
-    let removed = unless_missing(fs::remove_dir_all(&staged));
-    replaced.and(removed)
+    exchange(&staged.join(LIBRARIES), &folder.join(LIBRARIES)).map_err(failed)?;
+    fs::rename(staged.join(PROGRAM), folder.join(PROGRAM)).map_err(failed)
 }
 
+fn mark(folder: &Path) -> io::Result<()> {
+    fs::write(folder.join(MARK), MARK_TEXT)?;
+    fs::set_permissions(folder.join(MARK), Permissions::from_mode(0o644))?;
+    open_to_all(folder)
+}
+
+/// Writes a whole bundle to `staged`. Without `parts`, the running program is static.
 fn stage(staged: &Path, parts: &[Part]) -> io::Result<()> {
-    let (libraries, program) = (staged.join(LIBRARIES), staged.join(PROGRAM));
+    // An interrupted run may have left it.
+    unless_missing(fs::remove_dir_all(staged))?;
+
+    let libraries = staged.join(LIBRARIES);
+    let program = staged.join(PROGRAM);
     fs::create_dir_all(&libraries)?;
     open_to_all(&libraries)?;
     for part in parts {
@@ -206,6 +216,7 @@ fn stage(staged: &Path, parts: &[Part]) -> io::Result<()> {
         return copy(Path::new(RUNNING_FILE), &program);
     }
     fs::write(&program, LAUNCHER)?;
+    File::open(&program)?.sync_data()?;
     open_to_all(&program)
 }
 
@@ -215,6 +226,7 @@ fn exchange(new: &Path, old: &Path) -> io::Result<()> {
         return Ok(());
     }
 
+    // `old` may be missing, and file systems and sandboxes refuse a swap with various errors.
     unless_missing(fs::remove_dir_all(old))?;
     fs::rename(new, old)
 }
@@ -239,8 +251,11 @@ fn succeed(command: &mut Command) -> io::Result<Vec<u8>> {
 
 /// Copies a file with its time, by which [`is_current`] knows the program.
 fn copy(source: &Path, target: &Path) -> io::Result<()> {
-    let (mut from, mut to) = (File::open(source)?, File::create(target)?);
+    let mut from = File::open(source)?;
+    let mut to = File::create(target)?;
     io::copy(&mut from, &mut to)?;
+    // After a power loss, a file with the right time must have its contents.
+    to.sync_data()?;
     to.set_modified(from.metadata()?.modified()?)?;
     open_to_all(target)
 }

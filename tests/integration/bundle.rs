@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::harness::services::{BUSYBOX, Engine, docker, podman, unique};
 use crate::harness::{export, isolated, mcpp, test_dir, wait_until, write_file};
-use crate::packaging::request;
+use crate::packaging::{ANSWER, request};
 
 fn write_bundle(folder: &Path) {
     mcpp(["bundle"]).args([folder]).output().assert_code(0).assert_stderr_contains("/mcpp/mcpp");
@@ -118,15 +118,17 @@ fn mcpp_that_a_loader_has_started_does_not_bundle_the_loader() {
 
 #[test]
 #[ignore = "needs root"]
-fn bundle_on_a_file_system_without_programs_is_an_error() {
+fn bundle_that_does_not_run_is_an_error_and_replaces_nothing() {
     let dir = test_dir();
-    let script = "mount -t tmpfs -o noexec tmpfs \"$2\" && exec \"$1\" bundle \"$2\"";
+    let script = r#"mount -t tmpfs tmpfs "$2" && "$1" bundle "$2" && echo earlier >"$2/lib/note"
+        mount -o remount,noexec "$2" && "$1" bundle "$2"
+        echo $? && cat "$2/lib/note""#;
     let mut unshare = isolated("unshare");
     unshare.args(["--mount", "sh", "-c", script, "sh", env!("CARGO_BIN_EXE_mcpp")]).arg(dir.path());
 
     let output = unshare.output().unwrap();
     assert!(String::from_utf8_lossy(&output.stderr).contains("cannot run the bundle"), "{output:?}");
-    assert_eq!(output.status.code(), Some(1));
+    assert!(output.stdout.ends_with(b"1\nearlier\n"), "{output:?}");
 }
 
 #[test]
@@ -152,8 +154,7 @@ fn advice(engine: &Engine, container: &str, home: &str) -> (String, String) {
 fn doctors_advice_wraps_a_server_without_a_c_library(engine: &Engine) {
     let dir = test_dir();
     let home = dir.path().to_str().unwrap();
-    let answer = r#"{"jsonrpc":"2.0","id":1,"result":{"content":[]}}"#;
-    let script = format!("read -r request; echo '{answer}'; echo \"preloads $LD_PRELOAD\" >&2; exit 7");
+    let script = format!("{ANSWER}; read -r request; answer; echo \"preloads $LD_PRELOAD\" >&2; exit 7");
     let plain = engine.shell(unique("plain"), &script).option("--interactive").start();
 
     let (description, snippet) = advice(engine, plain.name(), home);
@@ -168,7 +169,8 @@ fn doctors_advice_wraps_a_server_without_a_c_library(engine: &Engine) {
         engine.host()
     );
     let input = write_file(dir.path(), "input", request(1, "ship") + "\n");
-    let mut shell = isolated("sh");
+    // The script's line breaks are quoted with `$'…'`, which dash lacks.
+    let mut shell = isolated("bash");
     shell.args(["-c", &format!("{docker} -e LD_PRELOAD=/bin/sh {snippet}")]);
     let output = shell.stdin(Stdio::from(fs::File::open(input).unwrap())).output().unwrap();
 
@@ -181,7 +183,9 @@ fn doctors_advice_wraps_a_server_without_a_c_library(engine: &Engine) {
     assert!(stderr.contains("preloads /bin/sh") && !stderr.contains("ld.so"), "{stderr}");
     assert!(stderr.lines().any(|line| line.contains("mcpp.call") && line.contains("ship")), "{stderr}");
 
-    // An upgrade leaves the bundle behind.
+    // An upgrade leaves the bundle behind, and a static copy that is older still.
+    fs::create_dir(dir.path().join(".local/bin")).unwrap();
+    write_file(dir.path(), ".local/bin/mcpp-static", "");
     let bundled = fs::File::open(dir.path().join(".local/share/mcpp/bundle/lib/mcpp")).unwrap();
     bundled.set_modified(std::time::UNIX_EPOCH).unwrap();
     assert!(advice(engine, plain.name(), home).0.contains("; first run `mcpp bundle`"));
