@@ -101,7 +101,7 @@ fn image_reads_containers_unprivileged_and_is_healthy() {
     engine.cli(["rmi", &image]);
 }
 
-/// The path of the static binary. `.ci/run` builds it before the tests, because clippy holds cargo's lock beside them.
+/// The path of the static binary.
 static STATIC_MCPP: LazyLock<String> = LazyLock::new(|| {
     let dynamic = Path::new(env!("CARGO_BIN_EXE_mcpp"));
     let output = dynamic.parent().unwrap().with_file_name("static/mcpp");
@@ -119,7 +119,7 @@ static STATIC_MCPP: LazyLock<String> = LazyLock::new(|| {
 });
 
 /// Defines `answer`, which prints the response to the call in `$request`. The tool `break` fails.
-const ANSWER: &str = r#"answer() {
+pub const ANSWER: &str = r#"answer() {
     id=${request#*\"id\":}; failed=false; case $request in *break*) failed=true; esac
     echo "{\"jsonrpc\":\"2.0\",\"id\":${id%%,*},\"result\":{\"content\":[],\"isError\":$failed}}"
 }"#;
