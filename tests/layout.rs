@@ -182,10 +182,14 @@ fn imports() -> BTreeMap<ModulePath, BTreeSet<ModulePath>> {
     };
     let definition = |from: &ModulePath, path: &ModulePath| {
         let (item, target) = resolve(from, path);
-        let is_type = item.as_ref().is_some_and(|item| item.starts_with(char::is_uppercase));
-        let mut named = all.get(&target).into_iter().flatten().map(|path| resolve(&target, path));
-        let child =
-            named.find(|(name, at)| is_type && *name == item && *at != target && at.starts_with(&target));
+        let Some(type_name) = item.filter(|item| item.starts_with(char::is_uppercase)) else {
+            return target;
+        };
+
+        let mentions = all.get(&target).into_iter().flatten().filter(|path| path.contains(&type_name));
+        let mut named = mentions.map(|path| resolve(&target, path));
+        let child = named
+            .find(|(name, at)| name.as_ref() == Some(&type_name) && *at != target && at.starts_with(&target));
         child.map_or(target.clone(), |(_, at)| at)
     };
     all.iter()
