@@ -33,11 +33,13 @@
   literals: [gsk_]
   pattern: '\bgsk_[A-Za-z0-9]{20,}'
   example: 'gsk_[A-Za-z0-9]{52}'
+  source: https://github.com/groq/groq-api-cookbook/blob/b760ed85c2cd/tutorials/06-multimodal/batch-analyze-images/README.md
 
 - issuer: xAI
   literals: [xai-]
   pattern: '\bxai-[A-Za-z0-9]{20,}'
   example: 'xai-[A-Za-z0-9]{80}'
+  source: https://github.com/xai-org/xai-sdk-python/blob/4dab6a449736/.gitleaks.toml
 
 - issuer: Perplexity
   literals: [plx-]
@@ -61,11 +63,13 @@
   literals: [tgp_v1_]
   pattern: '\btgp_v1_[A-Za-z0-9_-]{32,}'
   example: 'tgp_v1_[A-Za-z0-9_-]{43}'
+  source: https://github.com/togethercomputer/together-py/blob/037d13a6d655/tests/unit/test_cli_telemetry.py
 
 - issuer: ElevenLabs
   literals: [sk_]
   pattern: '\bsk_[a-f0-9]{48}\b'
   example: 'sk_[a-f0-9]{48}'
+  source: https://github.com/elevenlabs/cli/blob/59d9ddb019ba/src/auth/ui/LoginView.tsx
 
 - issuer: Amazon Bedrock
   literals: [SKQmVkcm9ja, '-YmVkcm9jay']
@@ -289,11 +293,13 @@
   literals: [pscale_]
   pattern: '\bpscale_(?:tkn|pw|oauth)_[A-Za-z0-9_-]{40,}'
   example: 'pscale_(?:tkn|pw|oauth)_[A-Za-z0-9_-]{43}'
+  source: https://github.com/planetscale/docs/blob/4488562b0810/docs/tutorials/connect-any-application.md
 
 - issuer: MongoDB Atlas
   literals: [mdb_sa_sk_]
   pattern: '\bmdb_sa_sk_[A-Za-z0-9_-]{24,}'
   example: 'mdb_sa_sk_[A-Za-z0-9_-]{40}'
+  source: https://github.com/mongodb/atlas-sdk-go/blob/68a9d51c470a/openapi/atlas-api-transformed.yaml
 
 - issuer: Pinecone
   literals: [pcsk_, pckey_]
@@ -377,6 +383,7 @@
   literals: [n_api_, n_oauth_]
   pattern: '\blin_(?:api|oauth)_[A-Za-z0-9]{20,}'
   example: 'lin_api_[A-Za-z0-9]{40}'
+  source: https://github.com/linear/linear-solutions/blob/23f8cf441e9a/integration_guides/README.md
 
 - issuer: Notion
   literals: [ntn_, secret_]
@@ -388,17 +395,20 @@
   literals: [gd_, gu_]
   pattern: '\bfig[du]_[A-Za-z0-9_-]{36,}'
   example: 'figd_[A-Za-z0-9_-]{40}'
+  source: https://github.com/figma/code-connect/blob/76891768651e/cli/src/connect/__test__/e2e/test_wizard_e2e.ts
 
 - issuer: Airtable
   literals: [pat]
   word_len: 17
   pattern: '\bpat[A-Za-z0-9]{14}\.[a-f0-9]{64}\b'
   example: 'pat[A-Za-z0-9]{14}\.[a-f0-9]{64}'
+  source: https://github.com/Airtable/blocks/blob/b8262aa6cd44/packages/cli-next/src/helpers/system_api_key.ts
 
 - issuer: HubSpot
   literals: [na1-, na2-, na3-, eu1-, ap1-]
   pattern: '\bpat-(?:na[1-3]|eu1|ap1)-[a-f0-9]{8}(?:-[a-f0-9]{4}){3}-[a-f0-9]{12}'
   example: 'pat-(?:na1|eu1)-[a-f0-9]{8}(?:-[a-f0-9]{4}){3}-[a-f0-9]{12}'
+  source: https://github.com/HubSpot/hubspot-sdk-php/blob/097195f1c010/README.md
 
 - issuer: Postman
   literals: [PMAK-]
@@ -479,6 +489,7 @@
   literals: [gWebhook]
   pattern: '\boffice(?:365)?\.com/webhook(?:b2)?/[A-Za-z0-9@-]+/IncomingWebhook/([A-Za-z0-9/_-]{32,})'
   example: '[a-z]{8}\.webhook\.office\.com/webhookb2/[a-f0-9]{8}(?:-[a-f0-9]{4}){3}-[a-f0-9]{12}@[a-f0-9]{8}(?:-[a-f0-9]{4}){3}-[a-f0-9]{12}/IncomingWebhook/[a-f0-9]{32}/[a-f0-9]{8}(?:-[a-f0-9]{4}){3}-[a-f0-9]{12}'
+  source: https://github.com/OfficeDev/outlook-dev-docs/blob/06797d5d343f/docs/actionable-messages/send-via-connectors.md
 
 - issuer: Microsoft Teams workflows
   literals: ['&sig=', '?sig=']
