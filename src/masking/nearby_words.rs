@@ -16,8 +16,21 @@ const MAX_WORDS: usize = 8;
 const MAX_GAP: usize = 48;
 
 /// Keys that lead to a value: `{name, value}` objects, Go's `sql.NullString`, lengths in dumps, PHP's `s:7:"…"`.
-const VALUE_KEYS: &str =
-    "value values val data default string stringvalue parametervalue input_value len type s base64";
+const VALUE_KEYS: &[&str] = &[
+    "value",
+    "values",
+    "val",
+    "data",
+    "default",
+    "string",
+    "stringvalue",
+    "parametervalue",
+    "input_value",
+    "len",
+    "type",
+    "s",
+    "base64",
+];
 
 /// A word that may start a value.
 #[derive(Clone, Debug)]
@@ -108,8 +121,10 @@ pub fn find_nearby<T>(
     for _ in 0..MAX_WORDS {
         let start = skip_gap(text, previous.end)?;
         let len = text[start..].iter().take(JUDGED_LEN).take_while(|byte| !is_punctuation(**byte)).count();
-        let (gap, word) = (previous.end..start, start..start + len);
-        let (before, between) = (&text[previous.clone()], &text[gap.clone()]);
+        let gap = previous.end..start;
+        let word = start..start + len;
+        let before = &text[previous.clone()];
+        let between = &text[gap.clone()];
 
         let place = match Step::classify(before, between, previous_place) {
             Step::End => return None,

@@ -20,6 +20,12 @@ static FAILURE: LazyLock<Regex> = LazyLock::new(|| {
         .expect("the pattern is valid")
 });
 
+/// The end of a clause whose object is the name, so that a cause follows: `failed to refresh the access `, `error getting `.
+static FAILED_ACTION: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new("(?i-u)(?:(?: to|not|n't) [a-z]+| [a-z]+ing)(?: [a-z0-9]+){0,3} $")
+        .expect("the pattern is valid")
+});
+
 /// Whether `rest`, the text in the place of a name's value, is prose: `cannot read password: permission denied`.
 pub fn is_prose(text: &[u8], name: &Range<usize>, kind: NameKind, rest: &[u8]) -> bool {
     let line = rest.split(|byte| matches!(byte, b'\n' | b'"' | b'\\')).next().unwrap_or_default();
@@ -27,16 +33,18 @@ pub fn is_prose(text: &[u8], name: &Range<usize>, kind: NameKind, rest: &[u8]) -
     let first = words.next().unwrap_or_default();
     let second = words.next().unwrap_or_default();
     // These words rather follow a value: `password: swordfish from …`.
-    let is_phrase = is_plain_word(first) && is_plain_word(second) && !is_among(second, "for from on at user");
+    let is_phrase = is_plain_word(first)
+        && is_plain_word(second)
+        && !is_among(second, &["for", "from", "on", "at", "user"]);
 
     // Words this short are articles, verbs and the like: `is required`, `too short`. Also `must be longer`.
-    if is_phrase && (first.len() <= "too".len() || is_state(second) || is_among(second, "be not")) {
+    if is_phrase && (first.len() <= "too".len() || is_state(second) || is_among(second, &["be", "not"])) {
         return true;
     }
 
     let before = &text[name.start.saturating_sub(MAX_CLAUSE_LEN)..name.start];
     let verb = word_before(text, name.start);
-    let announces_value = text[name.start] == b'-' || is_among(verb, "with using and");
+    let announces_value = text[name.start] == b'-' || is_among(verb, &["with", "using", "and"]);
     if announces_value || kind == NameKind::Own {
         return false;
     }
@@ -49,8 +57,10 @@ pub fn is_prose(text: &[u8], name: &Range<usize>, kind: NameKind, rest: &[u8]) -
         return is_in_failure && (is_phrase || first.ends_with(b":"));
     }
 
-    let is_participle = is_plain_word(first) && first.ends_with(b"ed");
-    is_phrase || is_participle || is_in_failure && starts_cause(first)
+    // In `bad setting, api_key: swordfish`, a word is the value unless it names a failure itself.
+    let expects_cause =
+        is_subject || FAILED_ACTION.is_match(before) || FAILURE.is_match(first) || first.ends_with(b":");
+    is_phrase || is_in_failure && expects_cause && starts_cause(first)
 }
 
 /// Whether a word may start the cause of an error: `oauth2:`, `401`, `[Errno`, `invalid_grant`, `ConnectError(…`.

@@ -456,7 +456,7 @@
 
 - issuer: Telegram
   literals: [':AA']
-  pattern: '\b(?:bot)?([0-9]{8,10}:AA[A-Za-z0-9_-]{32,})'
+  pattern: '\b(?:bot)?([0-9]{8,17}:AA[A-Za-z0-9_-]{32,})'
   example: '[0-9]{10}:AA[A-Za-z0-9_-]{33}'
 
 - issuer: Slack

@@ -38,19 +38,96 @@ impl NameKind {
 }
 
 /// The last words of weak names.
-pub const WEAK_WORDS: &str = "key keys pat auth authz authn authentication cred creds psk hmac verifier";
+pub const WEAK_WORDS: &[&str] = &[
+    "key",
+    "keys",
+    "pat",
+    "auth",
+    "authz",
+    "authn",
+    "authentication",
+    "cred",
+    "creds",
+    "psk",
+    "hmac",
+    "verifier",
+];
 
 /// Parameters that are secrets only in the query of an address.
-pub const PARAMETERS: &str = "code appid ticket";
+pub const PARAMETERS: &[&str] = &["code", "appid", "ticket"];
 
 /// Words that make a key one for looking things up, or a public one.
-const OPEN_KEYS: &str = "cache idempotency partition sort range row object routing dedup dedupe lock shard foreign unique \
-                         public pub publishable site host websocket project issue message group file correlation";
+const OPEN_KEYS: &[&str] = &[
+    "cache",
+    "idempotency",
+    "partition",
+    "sort",
+    "range",
+    "row",
+    "object",
+    "routing",
+    "dedup",
+    "dedupe",
+    "lock",
+    "shard",
+    "foreign",
+    "unique",
+    "public",
+    "pub",
+    "publishable",
+    "site",
+    "host",
+    "websocket",
+    "project",
+    "issue",
+    "message",
+    "group",
+    "file",
+    "correlation",
+];
 
 /// Last words that make a name that of a fact about a secret.
-const DESCRIPTIONS: &str = "id ids uuid jti kid name names type kind file path dir url uri endpoint arn ref version hash sha sha1 \
-                            sha256 md5 digest checksum fingerprint thumbprint prefix user username client request session trace \
-                            error exception algorithm method provider";
+const DESCRIPTIONS: &[&str] = &[
+    "id",
+    "ids",
+    "uuid",
+    "jti",
+    "kid",
+    "name",
+    "names",
+    "type",
+    "kind",
+    "file",
+    "path",
+    "dir",
+    "url",
+    "uri",
+    "endpoint",
+    "arn",
+    "ref",
+    "version",
+    "hash",
+    "sha",
+    "sha1",
+    "sha256",
+    "md5",
+    "digest",
+    "checksum",
+    "fingerprint",
+    "thumbprint",
+    "prefix",
+    "user",
+    "username",
+    "client",
+    "request",
+    "session",
+    "trace",
+    "error",
+    "exception",
+    "algorithm",
+    "method",
+    "provider",
+];
 
 /// Suffixes of secret names, in lower case and without `_`, `-` and dots.
 pub const SUFFIXES: &[&str] = &[
@@ -143,8 +220,12 @@ pub const LITERALS: &[&str] =
 /// Whether the word `key` is part of a secret name if it follows `before`, with any separators: `private.`, `API__`.
 pub fn is_secret_key(before: &[u8]) -> bool {
     let letters = before.iter().rev().take(MAX_NAME_LEN).filter(|b| b.is_ascii_alphanumeric());
+    let last = letters.clone().next().map(u8::to_ascii_lowercase);
     let mut kinds = SUFFIXES.iter().filter_map(|suffix| suffix.strip_suffix("key"));
-    kinds.any(|kind| letters.clone().take(kind.len()).map(u8::to_ascii_lowercase).eq(kind.bytes().rev()))
+    kinds.any(|kind| {
+        kind.bytes().next_back() == last
+            && letters.clone().take(kind.len()).map(u8::to_ascii_lowercase).eq(kind.bytes().rev())
+    })
 }
 
 /// Lower-cases a name and removes `_`, `-`, dots and trailing digits.
@@ -186,8 +267,7 @@ pub fn is_in_sentence(text: &[u8], literal: &Range<usize>) -> bool {
 
 /// Whether a literal is in one of the names that only look secret. MCP's requests are full of `progressToken`.
 pub fn is_exception(text: &[u8], literal: &Range<usize>) -> bool {
-    let name = &text[name_around(text, literal.clone())];
-    EXCEPTIONS.iter().any(|exception| name.eq_ignore_ascii_case(exception.as_bytes()))
+    is_among(&text[name_around(text, literal.clone())], EXCEPTIONS)
 }
 
 /// The word that one blank separates from the offset `at`.
@@ -222,12 +302,17 @@ pub fn kind_in_text(text: &[u8], range: &Range<usize>) -> Option<NameKind> {
     match kind_of(&text[range.start - word.len() - 1..range.end]) {
         // Most words before a name do not qualify it.
         Some(NameKind::Weak)
-            if !is_among(word, "license licence subscription service admin app with using") =>
+            if !is_among(
+                word,
+                &["license", "licence", "subscription", "service", "admin", "app", "with", "using"],
+            ) =>
         {
             alone
         }
         // Facebook's page tokens are secrets.
-        None if word == b"page" && !is_among(word_before(text, range.start - "page ".len()), "next with") => {
+        None if word == b"page"
+            && !is_among(word_before(text, range.start - "page ".len()), &["next", "with"]) =>
+        {
             alone
         }
         together => together,
@@ -241,7 +326,6 @@ pub fn kind_of(name: &[u8]) -> Option<NameKind> {
     }
 
     let has = |part: &str| name.windows(part.len()).any(|found| found.eq_ignore_ascii_case(part.as_bytes()));
-    let last = last_word(name);
     if is_secret(name) {
         return Some(if has("pass") || has("pw") || has("pswd") {
             NameKind::Password
@@ -249,12 +333,28 @@ pub fn kind_of(name: &[u8]) -> Option<NameKind> {
             NameKind::Strong
         });
     }
-    if is_among(last, "requirepass storepass keypass dbpass pgpass rootpw bindpw passcode userpass userpwd") {
+
+    let last = last_word(name);
+    if is_among(
+        last,
+        &[
+            "requirepass",
+            "storepass",
+            "keypass",
+            "dbpass",
+            "pgpass",
+            "rootpw",
+            "bindpw",
+            "passcode",
+            "userpass",
+            "userpwd",
+        ],
+    ) {
         return Some(NameKind::Password);
     }
 
     let front = without_last_word(name);
-    if is_among(last, "key keys") {
+    if is_among(last, &["key", "keys"]) {
         return match last_word(front) {
             [] if !name.starts_with(b"-") => Some(NameKind::Common),
             kind if is_among(kind, OPEN_KEYS) => None,
@@ -267,7 +367,7 @@ pub fn kind_of(name: &[u8]) -> Option<NameKind> {
     let is_key = last.len() > 3
         && last[last.len() - 3..].eq_ignore_ascii_case(b"key")
         && !is_among(&last[..last.len() - 3], OPEN_KEYS);
-    let is_weak = is_key || is_among(last, WEAK_WORDS) || is_among(last, "tokens") || has("secret_id");
+    let is_weak = is_key || is_among(last, WEAK_WORDS) || is_among(last, &["tokens"]) || has("secret_id");
     (is_weak || has_inner_secret && !describes_secret(last)).then_some(NameKind::Weak)
 }
 
@@ -278,7 +378,7 @@ pub fn describes_secret(name: &[u8]) -> bool {
 
 /// Whether the value of a name may be a user and a password.
 pub fn names_login(name: &[u8]) -> bool {
-    is_among(last_word(name), "auth cred creds credential credentials")
+    is_among(last_word(name), &["auth", "cred", "creds", "credential", "credentials"])
 }
 
 fn without_last_word(name: &[u8]) -> &[u8] {
@@ -299,22 +399,21 @@ fn is_secret(name: &[u8]) -> bool {
         len += 1;
     }
     // A tail may end in digits itself.
-    let (whole, letters) = (&letters[..len], without_digits(&letters[..len]));
+    let whole = &letters[..len];
+    let letters = without_digits(&letters[..len]);
     let front =
         |tail: &&str| letters.strip_suffix(tail.as_bytes()).or_else(|| whole.strip_suffix(tail.as_bytes()));
     let letters = TAILS.iter().filter_map(front).find(|front| !front.is_empty()).unwrap_or(letters);
 
     // An exception starts with a word, so `developer_token` is no `per_token`.
-    let word = last_word(name);
-    let qualifier = last_word(without_last_word(name));
     let applies = |exception: &&str| {
-        letters.ends_with(exception.as_bytes()) && (qualifier.len() + "token".len() <= exception.len())
+        letters.ends_with(exception.as_bytes())
+            && (last_word(without_last_word(name)).len() + "token".len() <= exception.len())
     };
     if EXCEPTIONS.iter().any(applies) {
         return false;
     }
-    SUFFIXES.iter().any(|end| letters.ends_with(end.as_bytes()))
-        || WORDS.iter().any(|secret| word.eq_ignore_ascii_case(secret.as_bytes()))
+    SUFFIXES.iter().any(|end| letters.ends_with(end.as_bytes())) || is_among(last_word(name), WORDS)
 }
 
 /// Whether the last two letters are those of a secret name or of one of [`TAILS`]. This rules out most names at once.

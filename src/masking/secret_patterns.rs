@@ -87,9 +87,9 @@ impl SecretPatterns {
         secret_names::LITERALS.iter().for_each(|literal| add(literal, Trigger::Name));
         // `verifier` starts like too many other words.
         secret_names::WEAK_WORDS
-            .split(' ')
+            .iter()
             .for_each(|word| add(word.trim_start_matches("ver"), Trigger::WeakName));
-        for parameter in secret_names::PARAMETERS.split(' ') {
+        for parameter in secret_names::PARAMETERS {
             add(&format!("?{parameter}"), Trigger::WeakName);
             add(&format!("&{parameter}"), Trigger::WeakName);
         }
@@ -151,9 +151,10 @@ impl SecretPatterns {
                     false
                 }
                 Some(Trigger::Url) => has_at_sign,
-                Some(Trigger::WeakName) => may_have_value(text, hit, is_long_or_second),
+                Some(Trigger::WeakName) => may_have_value(text, hit, is_long_or_argument),
                 Some(Trigger::Name) if is_in_sentence(text, &hit) => {
                     may_be_key(hit.start)
+                        || text[hit.clone()].eq_ignore_ascii_case(b"cookie")
                         || !ends_in_prose(&text[hit.end..]) && may_have_value(text, hit, is_no_prose)
                 }
                 Some(Trigger::Name) if self.names.is_empty() => !secret_names::is_exception(text, &hit),
@@ -211,7 +212,9 @@ impl SecretPatterns {
     ) {
         let mut values = ValueSearch::new(text);
         let mut formats = Vec::new();
-        let (mut names_end, mut keys_end, mut has_scheme) = (0, 0, false);
+        let mut names_end = 0;
+        let mut keys_end = 0;
+        let mut has_scheme = false;
         let _: ControlFlow<()> = self.literals.find(text, |hit, trigger| {
             match confirm(text, &hit, trigger) {
                 Some(Trigger::Name | Trigger::WeakName) if hit.end > names_end => {
@@ -294,8 +297,10 @@ fn ends_in_prose(rest: &[u8]) -> bool {
     matches!(rest[words..], [] | [b'"', b',' | b'}', ..] | [b'\\', b'"', b',' | b'}', ..])
 }
 
-fn is_long_or_second(_: &[u8], nearby: &NearbyWord) -> bool {
-    nearby.word.len() >= MIN_GENERATED_LEN || nearby.place == WordPlace::Second
+fn is_long_or_argument(text: &[u8], nearby: &NearbyWord) -> bool {
+    nearby.word.len() >= MIN_GENERATED_LEN
+        || nearby.place == WordPlace::Second
+        || text[nearby.gap.start] == b'('
 }
 
 fn is_no_prose(text: &[u8], nearby: &NearbyWord) -> bool {

@@ -13,7 +13,9 @@ use super::nearby_words::{NearbyWord, WordPlace, find_nearby, is_key};
 use super::prose::is_prose;
 use super::secret_names::{NameKind, is_in_sentence, names_login};
 use super::value_extent::{PrintedValue, end_of_header, is_quote, skip_spaces, starts_string};
-use super::value_shapes::{Evidence, JUDGED_LEN, has_inner_capital, is_among, is_location, is_state};
+use super::value_shapes::{
+    Evidence, JUDGED_LEN, LITERALS, has_inner_capital, is_among, is_location, is_marker, is_state,
+};
 
 /// How a range is masked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,10 +27,10 @@ pub enum Mask {
 }
 
 /// Schemes that precede the secret in an `Authorization` header.
-const SCHEMES: &str = "basic bearer token apikey negotiate ntlm bot key";
+const SCHEMES: &[&str] = &["basic", "bearer", "token", "apikey", "negotiate", "ntlm", "bot", "key"];
 
 /// Schemes whose whole parameter list is secret.
-const LONG_SCHEMES: &str = "digest oauth hawk hmac signature aws4-hmac-sha256";
+const LONG_SCHEMES: &[&str] = &["digest", "oauth", "hawk", "hmac", "signature", "aws4-hmac-sha256"];
 
 /// This many values inside another value are also reported separately, because they may occur alone elsewhere.
 const MAX_INNER_VALUES: usize = 8;
@@ -44,6 +46,8 @@ struct Grammar {
     argument: Regex,
     /// The same for an XML element.
     element: Regex,
+    /// The pairs of a `Cookie` header.
+    cookies: Regex,
     /// A type or a constructor, up to the string or the bracket with its value.
     wrapper: Regex,
     /// Source code that fetches a value, or the JSON Schema of one.
@@ -67,6 +71,7 @@ static GRAMMAR: LazyLock<Grammar> = LazyLock::new(|| {
         element: regex(
             r"^ (?: \x20[^<>]*[^<>/] | \x22 | </\w+> \s* <(?i:value|string) )? > \s* (?: <!\[CDATA\[ )?",
         ),
+        cookies: regex(r#"^ (?:b?\\*["'])? (?: [\w.-]+ = [^\s;"'\\]* (?:;\x20?)? )+"#),
         wrapper: regex(
             r#"^ (?: (?: string\(\d+\) | \(string\)\x20\(len=\d+\) | String | \+ ) \x20?
                    | (?: new\x20|[&*]|\[\]|map\[\w+\] )* (?: [A-Z][A-Za-z]*\x20\{\x20 | [A-Za-z][A-Za-z_.:]*[(\[{] )
@@ -74,7 +79,8 @@ static GRAMMAR: LazyLock<Grammar> = LazyLock::new(|| {
             [bu]? \\* ["']"#,
         ),
         reference: regex(
-            r#"^ (?: await\x20 | (?:self|this|process\.env)\.[A-Za-z_.]+ (?:[^\w]|$) | [a-z_]+[._][A-Za-z_.]+ [(\[] (?: [\\"')\n] | [a-z_.]+[,)=] | $ )
+            r#"^ (?: await\x20 | (?:self|this|process\.env)\. (?: [A-Za-z_]+ (?:\s|$) | [A-Za-z_.]+ [,;()\[\\"] )
+                   | [a-z_]+[._][A-Za-z_.]+ [(\[] (?: [\\"')\n] | [a-z_.]+[,)=] | $ )
                    | \{ [^}]* type\\*["']:\s*\\*["']string )"#,
         ),
         unnamed: regex(
@@ -104,6 +110,10 @@ pub fn is_secret_value(name: &[u8], kind: NameKind, value: &[u8]) -> bool {
     let start = window(value, 0);
     if !kind.is_strong() {
         return kind.to_evidence().is_in(start);
+    }
+
+    if kind == NameKind::Password && !start.is_empty() && start.iter().all(u8::is_ascii_alphabetic) {
+        return !is_among(start, LITERALS);
     }
 
     let is_path = matches!(start, [b'/', ..] | [b'~' | b'.', b'/', ..])
@@ -233,10 +243,28 @@ impl<'a> ValueSearch<'a> {
             let found = GRAMMAR.argument.find(rest)?;
             let at = name.end + found.end();
             let next = PrintedValue::read(window(self.text, at), 0);
-            let is_flag = self.text[at + next.range.start..].starts_with(b"--");
+            let word = &window(self.text, at)[next.range.clone()];
+            let is_flag = word.starts_with(b"--") && (word.contains(&b'=') || !Evidence::Unusual.is_in(word));
+            // Go's usage text has the flag's type in that place, and its default on the next line.
+            let is_type = self.text[at..].starts_with(b"string\n ");
             let is_quoted_like_flag = next.is_quoted || !found.as_bytes().iter().copied().any(is_quote);
-            return (is_quoted_like_flag && !is_flag && !is_key(&self.text[at + next.range.end..]))
-                .then_some((Link::Ambiguous, at));
+            return (is_quoted_like_flag
+                && !is_flag
+                && !is_type
+                && !is_key(&self.text[at + next.range.end..]))
+            .then_some((Link::Ambiguous, at));
+        }
+
+        // A cookie's value starts with a key of its own, which would end the search among the nearby words.
+        if has_suffix(&self.text[name.clone()], "cookie")
+            && let Some(found) = GRAMMAR.argument.find(rest)
+            && let Some(cookies) = GRAMMAR.cookies.find(&rest[found.end()..])
+            && cookies
+                .as_bytes()
+                .split(|byte| matches!(byte, b'=' | b';'))
+                .any(|part| Evidence::Generated.is_in(part))
+        {
+            return Some((Link::Assignment, name.end + found.end()));
         }
 
         // The name may be a tag, an attribute's value, or the text of a `<name>` element.
@@ -295,8 +323,7 @@ impl<'a> ValueSearch<'a> {
     /// Reports the string or the word at `at`, or the rest of a header.
     fn find_single(&self, name: &SecretName, at: usize, report: Report<'_>) -> Option<usize> {
         let text = self.text;
-        let lower = text[name.range.clone()].to_ascii_lowercase();
-        let is_header = lower.ends_with(b"authorization");
+        let is_header = has_suffix(&text[name.range.clone()], "authorization");
         if starts_string(text, at) {
             let value = PrintedValue::read(text, at).range;
             let start =
@@ -304,8 +331,8 @@ impl<'a> ValueSearch<'a> {
             return Some(self.report_value(name, start..value.end, report));
         }
 
-        let parameters = skip_scheme(text, at, LONG_SCHEMES);
-        if is_header && parameters > at {
+        let parameters = if is_header { skip_scheme(text, at, LONG_SCHEMES) } else { at };
+        if parameters > at {
             // Quotes are part of the value, unless the whole header is quoted.
             let around =
                 text[..name.range.start].last().copied().filter(|byte| is_quote(*byte)).unwrap_or(b'\n');
@@ -321,7 +348,7 @@ impl<'a> ValueSearch<'a> {
             return None;
         }
 
-        let value = if lower.ends_with(b"cookie") {
+        let value = if has_suffix(&text[name.range.clone()], "cookie") {
             start..end_of_header(text, start)
         } else {
             PrintedValue::read(text, start).range
@@ -376,9 +403,20 @@ impl<'a> ValueSearch<'a> {
         let is_pair = is_first
             && matches!(self.text[..name.range.start], [.., b'(', b'"' | b'\''] | [.., b'(', b'b', b'\'']);
 
+        let is_argument = is_first && matches!(gap, [b'(', .., b'"' | b'\'']);
+        // A validator quotes what it has refused: `rejected value [x]`.
+        let is_quoted_value =
+            self.text[..nearby.gap.start].ends_with(b" value") && matches!(gap, [b' ', b'[' | b'"' | b'\'']);
+
         match (name.kind, nearby.place) {
             (NameKind::Own, _) => None,
-            (_, WordPlace::Second) if names_login(&self.text[name.range.clone()]) => Some(Evidence::Unusual),
+            (_, place)
+                if (is_argument || place == WordPlace::Second)
+                    && names_login(&self.text[name.range.clone()]) =>
+            {
+                Some(Evidence::Unusual)
+            }
+            (NameKind::Password, WordPlace::Announced) if is_quoted_value => Some(Evidence::Any),
             (NameKind::Common, WordPlace::Second)
             | (NameKind::Common | NameKind::Weak, WordPlace::InSentence) => None,
             (_, WordPlace::Second | WordPlace::InSentence) => Some(Evidence::MixedCase),
@@ -408,6 +446,10 @@ fn start_inside(wrapper: &[u8]) -> usize {
 
 /// Whether a value starts with a bracket that encloses it. `{bcrypt}…` and `(x)y` are words.
 fn opens_list(value: &[u8]) -> bool {
+    if !matches!(value, [b'{' | b'[' | b'(', ..]) {
+        return false;
+    }
+
     let word = &value[PrintedValue::read(value, 0).range];
     let continues = word.windows(2).any(|two| matches!(two[0], b')' | b']' | b'}') && two[1] != b':');
     match value {
@@ -427,7 +469,8 @@ fn opens_list(value: &[u8]) -> bool {
 
 /// Reports the values, but not the keys and types, in the brackets that open at `open`. Returns their end.
 fn find_nested(text: &[u8], open: usize, report: Report<'_>) -> usize {
-    let (mut at, mut depth) = (open + 1, 1);
+    let mut at = open + 1;
+    let mut depth = 1;
     while at < text.len() && depth > 0 {
         let value = match text[at] {
             _ if starts_string(text, at) => PrintedValue::read(text, at),
@@ -447,7 +490,7 @@ fn find_nested(text: &[u8], open: usize, report: Report<'_>) -> usize {
         let is_label = matches!(text.get(skip_spaces(text, at)), Some(b':' | b'=' | b'(' | b'{'));
         let evidence = match value.is_quoted {
             true if is_label => continue,
-            false if is_label || is_among(content, SCHEMES) => Evidence::Unusual,
+            false if is_label || is_marker(content) || is_among(content, SCHEMES) => Evidence::Unusual,
             _ => Evidence::Any,
         };
         if evidence.is_in(content) {
@@ -470,6 +513,10 @@ fn is_segment(text: &[u8], name: &Range<usize>) -> bool {
     }
 }
 
+fn has_suffix(name: &[u8], suffix: &str) -> bool {
+    name[name.len().saturating_sub(suffix.len())..].eq_ignore_ascii_case(suffix.as_bytes())
+}
+
 fn is_list_punctuation(byte: u8) -> bool {
     byte.is_ascii_whitespace() || is_quote(byte) || b"()[]{}<>,;:=\\".contains(&byte)
 }
@@ -487,7 +534,7 @@ fn read_scheme(text: &[u8], at: usize) -> Option<(&[u8], usize)> {
 }
 
 /// Skips one of the schemes, and the blanks after it.
-fn skip_scheme(text: &[u8], at: usize, schemes: &str) -> usize {
+fn skip_scheme(text: &[u8], at: usize, schemes: &[&str]) -> usize {
     read_scheme(text, at).filter(|(word, _)| is_among(word, schemes)).map_or(at, |(_, after)| after)
 }
 
@@ -496,7 +543,7 @@ fn skip_any_scheme(text: &[u8], name: &Range<usize>, at: usize) -> usize {
     let Some((word, after)) = read_scheme(text, at) else { return at };
     let next = window(text, after);
     let next = &next[PrintedValue::read(next, 0).range];
-    let is_vendors = text[name.clone()].to_ascii_lowercase().ends_with(b"authorization")
+    let is_vendors = has_suffix(&text[name.clone()], "authorization")
         && word.first().is_some_and(u8::is_ascii_uppercase)
         && !Evidence::Unusual.is_in(word)
         && !next[..next.len().saturating_sub(2)].contains(&b'=')

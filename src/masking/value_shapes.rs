@@ -9,10 +9,35 @@ pub const MIN_GENERATED_LEN: usize = 12;
 /// The length of the shortest password that is recognised in a sentence.
 const MIN_UNUSUAL_LEN: usize = 6;
 
-/// The ways in which languages and messages say that there is no value, or how one has fared.
-const STATES: &str = "null nil none undefined true false yes no ok set unset empty present missing required provided \
-                      unknown valid invalid incorrect wrong expired failed redacted filtered hidden masked object string \
-                      include omit same-origin";
+/// The ways in which programs print the lack of a value. Any other word may be a password.
+pub const LITERALS: &[&str] = &["null", "nil", "none", "undefined", "true", "false", "redacted"];
+
+/// The words by which messages describe a value, and the modes of `fetch`'s `credentials`.
+const STATES: &[&str] = &[
+    "yes",
+    "no",
+    "ok",
+    "set",
+    "unset",
+    "empty",
+    "present",
+    "missing",
+    "required",
+    "provided",
+    "unknown",
+    "valid",
+    "invalid",
+    "incorrect",
+    "wrong",
+    "expired",
+    "failed",
+    "include",
+    "omit",
+    "same-origin",
+];
+
+/// Words that stand for a value only in brackets or between stars: `[Filtered]`, `[object Object]`.
+const MARKERS: &[&str] = &["filtered", "hidden", "masked", "object", "string"];
 
 /// What a value must look like to be masked, from the least evidence to the most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,14 +65,20 @@ impl Evidence {
     }
 }
 
-/// Whether a word is in a list that blanks separate, in any letter case.
-pub fn is_among(word: &[u8], list: &str) -> bool {
-    list.split_ascii_whitespace().any(|known| word.eq_ignore_ascii_case(known.as_bytes()))
+/// Whether a word is in a list, in any letter case.
+#[inline]
+pub fn is_among(word: &[u8], list: &[&str]) -> bool {
+    list.iter().any(|known| word.eq_ignore_ascii_case(known.as_bytes()))
+}
+
+/// Whether a word stands for a value if it is in brackets.
+pub fn is_marker(word: &[u8]) -> bool {
+    is_among(word, MARKERS)
 }
 
 /// Whether a word describes a value, as `null` or `expired` do.
 pub fn is_state(word: &[u8]) -> bool {
-    is_among(word, STATES)
+    is_among(word, LITERALS) || is_among(word, STATES)
 }
 
 /// Whether a value only stands for a secret: `null`, `[REDACTED]`, `<token>`, `${TOKEN}`, `%s`.
@@ -60,10 +91,10 @@ fn is_placeholder(value: &[u8]) -> bool {
         [b'$', name @ ..] if name.contains(&b'_') => {
             name.iter().all(|byte| byte.is_ascii_uppercase() || *byte == b'_')
         }
-        [b'$', name @ ..] => is_among(name, "token password secret"),
+        [b'$', name @ ..] => is_among(name, &["token", "password", "secret"]),
         _ => {
             let mut words = value.split(|byte| b"[]()*.:".contains(byte)).filter(|word| !word.is_empty());
-            words.all(is_state)
+            words.all(|word| is_state(word) || word.len() < value.len() && is_marker(word))
         }
     }
 }
@@ -118,7 +149,9 @@ fn runs(value: &[u8]) -> impl Iterator<Item = &[u8]> {
 fn is_irregular(text: &[u8]) -> bool {
     let is_same_piece =
         |a: &u8, b: &u8| a.is_ascii_digit() == b.is_ascii_digit() && !has_inner_capital(&[*a, *b]);
-    let (mut pieces, mut letters, mut letters_in_words) = (0, 0, 0);
+    let mut pieces = 0;
+    let mut letters = 0;
+    let mut letters_in_words = 0;
     for piece in runs(text).flat_map(|run| run.chunk_by(is_same_piece)) {
         pieces += 1;
         if piece[0].is_ascii_alphabetic() {

@@ -1,6 +1,6 @@
 //! Replaces the values of `fields`, and with `with: hash` the matches of `patterns`, wherever an event has them.
 //!
-//! * A hash has another length than its value, so each changed text is written anew. New texts are never searched again.
+//! * A hash has another length than its value, so each changed text is copied. New texts are never searched again.
 //! * A value counts only as a whole word: the id 42 changes neither `1420` nor `10:42:07`.
 //! * The secrets are masked before, because a value may be a part of one, or of its name.
 
@@ -132,7 +132,9 @@ impl EventValues<'_> {
 
 /// Whether a chosen value is replaced in this place.
 pub(super) fn is_whole_word(text: &[u8], range: &Range<usize>) -> bool {
-    let (before, value, after) = (&text[..range.start], &text[range.clone()], &text[range.end..]);
+    let before = &text[..range.start];
+    let value = &text[range.clone()];
+    let after = &text[range.end..];
     let joins = |a: Option<&u8>, b: Option<&u8>| {
         a.is_some_and(u8::is_ascii_alphanumeric) && b.is_some_and(u8::is_ascii_alphanumeric)
     };
