@@ -3,6 +3,7 @@
 //! * Every word must be a pair, quotes and brackets must be balanced, and one key must be a standard log key (`level=`,
 //!   `msg=`, `time=`). Prose with an equals sign is not logfmt.
 //! * With two standard keys, bare words are allowed. They extend an unquoted message, or otherwise become empty fields.
+//! * Spaces separate pairs. A tab does so only before a key or the end of the line, and is otherwise part of a value.
 //! * Quoted values keep their JSON escapes. Python's values use single quotes or brackets.
 
 use std::ops::Range;
@@ -32,16 +33,10 @@ pub fn parse_line(line: &[u8], forced: bool, out: &mut ParsedLine) -> bool {
                 Some(message) if message.end + 1 == at && !is_quoted(line, message) => message.end = end,
                 _ => out.fields.push((at..end, FieldValue::Text(end..end))),
             }
-            at = end;
-            while line.get(at) == Some(&b' ') {
-                at += 1;
-            }
+            at = skip_separator(line, end);
             continue;
         };
-        at = end;
-        while line.get(at) == Some(&b' ') {
-            at += 1;
-        }
+        at = skip_separator(line, end);
         let text = match &value {
             FieldValue::Text(range) | FieldValue::Escaped(range) | FieldValue::Json(range) => range.clone(),
             _ => 0..0,
@@ -122,9 +117,57 @@ fn is_key(b: u8) -> bool {
 
 /// Returns the end of the bare word at `at`, unless it contains `=` or a quote.
 fn word_at(line: &[u8], at: usize) -> Option<usize> {
-    let end = memchr::memchr(b' ', &line[at..]).map_or(line.len(), |length| at + length);
-    let is_word = !line[at..end].iter().any(|b| matches!(b, b'=' | b'"'));
-    (end > at && is_word).then_some(end)
+    let end = bare_end(line, at)?;
+    let is_word = end > at && !line[at..end].contains(&b'=');
+    is_word.then_some(end)
+}
+
+/// Returns the end of the unquoted text at `at`, unless it contains a quote.
+#[inline(always)]
+fn bare_end(line: &[u8], mut at: usize) -> Option<usize> {
+    while let Some(length) = find_any(&line[at..], *b" \"\t") {
+        at += length;
+        match line[at] {
+            b' ' => return Some(at),
+            b'"' => return None,
+            _ if tab_separator_end(line, at).is_some() => return Some(at),
+            _ => at += line[at..].iter().take_while(|byte| **byte == b'\t').count(),
+        }
+    }
+    Some(line.len())
+}
+
+/// Whether a separator or the end of the line is at `at`.
+#[inline(always)]
+fn ends_value(line: &[u8], at: usize) -> bool {
+    match line.get(at) {
+        None | Some(b' ') => true,
+        Some(b'\t') => tab_separator_end(line, at).is_some(),
+        Some(_) => false,
+    }
+}
+
+/// Returns the start of the next pair or word.
+#[inline(always)]
+fn skip_separator(line: &[u8], mut at: usize) -> usize {
+    loop {
+        match line.get(at) {
+            Some(b' ') => at += 1,
+            Some(b'\t') => return tab_separator_end(line, at).unwrap_or(at),
+            _ => return at,
+        }
+    }
+}
+
+/// Returns the end of the tabs at `at` and of the spaces after them, if a key or the end of the line follows.
+#[cold]
+fn tab_separator_end(line: &[u8], at: usize) -> Option<usize> {
+    let tabs_end = at + line[at..].iter().take_while(|byte| **byte == b'\t').count();
+    let end = tabs_end + line[tabs_end..].iter().take_while(|byte| **byte == b' ').count();
+
+    let key_length = line[end..].iter().take_while(|byte| is_key(**byte)).count();
+    let has_key = key_length > 0 && line.get(end + key_length) == Some(&b'=');
+    (has_key || end == line.len()).then_some(end)
 }
 
 /// Parses the pair at `at`. Returns its key, value and end offset.
@@ -142,7 +185,7 @@ fn pair(line: &[u8], at: usize) -> Option<(Range<usize>, FieldValue, usize)> {
     match line.get(start) {
         Some(quote @ (b'"' | b'\'')) => {
             let close = closing_quote(line, start + 1, line.len(), *quote);
-            if let Some(close) = close.filter(|close| matches!(line.get(close + 1), None | Some(b' '))) {
+            if let Some(close) = close.filter(|close| ends_value(line, close + 1)) {
                 let inside = start + 1..close;
                 let json = is_json_string(&line[inside.clone()]);
                 return Some((
@@ -155,10 +198,7 @@ fn pair(line: &[u8], at: usize) -> Option<(Range<usize>, FieldValue, usize)> {
         Some(b'[' | b'{' | b'(') => end = closing_bracket(line, start, line.len())?,
         _ => {}
     }
-    let end = find_any(&line[end..], *b" \"").map_or(line.len(), |length| end + length);
-    if line.get(end) == Some(&b'"') {
-        return None;
-    }
+    let end = bare_end(line, end)?;
     Some((key, plain_value(line, start..end), end))
 }
 
@@ -209,8 +249,31 @@ mod tests {
         assert_eq!((names, parsed.level), (vec!["retry", "n", "msg2"], Some(Level::Info)));
     }
 
+    #[test]
+    fn a_tab_separates_only_before_a_key() {
+        for (line, message, field_count) in [
+            ("a=11\tb=\tmsg=done\tc=33", "done", 3),
+            ("msg=\"a\tb=c\"\t\tn=1", "a\tb=c", 1),
+            ("level=info\tmsg=two words\tn=1", "two words", 1),
+            ("n=1 \t msg=done\t", "done", 1),
+            ("level=info msg=left\tright n=1", "left\tright", 1),
+            ("level=info msg=a b\t\tc", "a b\t\tc", 0),
+        ] {
+            let parsed = parse(line).unwrap();
+            assert_eq!(&line[parsed.message], message);
+            assert_eq!(parsed.fields.len(), field_count, "{line}");
+        }
+    }
+
     proptest::proptest! {
         #![proptest_config(crate::lexer::seeded())]
+
+        #[test]
+        fn tabs_and_spaces_give_the_same_pairs(
+            pairs in proptest::collection::vec(r#"(a|msg|level)=(|1|info|"x \ty=z"|\[1, 2\])"#, 1..6),
+        ) {
+            assert_eq!(parse(&pairs.join("\t")), parse(&pairs.join(" ")));
+        }
 
         #[test]
         fn logfmt_and_trailing_pairs_agree_on_what_is_text(
