@@ -35,6 +35,15 @@ SKIPPED = (
 )
 # Crates without their own licence file, and the crate from the same repository that has it.
 LICENSED_WITH = {"rdkafka-sys": "rdkafka"}
+LOGSTASH_NOTICE = """\
+Copyright 2020 Elastic and contributors
+
+Elasticsearch
+Copyright 2012-2015 Elasticsearch
+
+This product includes software developed by The Apache Software
+Foundation (http://www.apache.org/).
+"""
 HEADER = """\
 Third-party notices for mcpp
 
@@ -96,6 +105,10 @@ def notices() -> Iterator[tuple[str, str]]:
     page = (ROOT / "src/analyze/html/page.html").read_text(encoding="utf-8")
     start = page.index("The MIT License")
     yield f"uPlot {version} (MIT), in the HTML report: LICENSE", page[start : page.index("*/", start)]
+
+    title = "logstash-patterns-core 4.3.1 (Apache-2.0), in the grok patterns"
+    yield f"{title}: used under Apache-2.0", (ROOT / "LICENSE").read_text(encoding="utf-8")
+    yield f"{title}: copyright and NOTICE.TXT", LOGSTASH_NOTICE
 
 
 def render() -> str:

@@ -6,6 +6,7 @@
 
 mod ambiguity;
 mod grok;
+mod grok_library;
 mod matcher;
 mod program;
 
@@ -304,9 +305,13 @@ impl PatternRule {
         diags: &mut Diags,
     ) -> PatternRule {
         let mut rule = PatternRule { is_grok: true, ..PatternRule::default() };
+        let mut fallbacks = Vec::new();
         for (at, pattern) in patterns.iter().enumerate() {
             match grok::compile(pattern, definitions) {
-                Ok(alternative) => rule.alternatives.push(alternative),
+                Ok(compiled) => {
+                    rule.alternatives.push(compiled.first);
+                    fallbacks.extend(compiled.fallback);
+                }
                 Err(PatternError { part, message, help }) => {
                     diags.error(
                         settings.range_in(&["grok", &at.to_string()], part),
@@ -329,6 +334,8 @@ impl PatternRule {
                 help,
             );
         }
+
+        rule.alternatives.extend(fallbacks);
         rule
     }
 

@@ -3,8 +3,8 @@
 //! As in Logstash, a pattern may match anywhere, `^` and `$` match at each line, and `.` also matches a line end.
 
 use std::collections::BTreeMap;
-use std::sync::LazyLock;
 
+use super::grok_library::Edition;
 use super::matcher::Matcher;
 use super::program::Subpattern;
 use super::{Alternative, GroupSearch, GroupTarget, PatternError, TYPES, parse_type_or_unit, target};
@@ -25,18 +25,10 @@ const POSIX_CLASSES: [(&str, &str); 7] = [
     ("[:print:]", r"[^\p{Cc}]"),
 ];
 
-/// The standard `IPV6` ends inside an embedded IPv4 address, and takes the rest of the record for a zone. The first
-/// look-ahead spares an IPv4 address its many alternatives.
-static IPV6: LazyLock<String> = LazyLock::new(|| {
-    let (_, standard) =
-        ::grok::patterns().iter().find(|(name, _)| *name == "IPV6").expect("a standard pattern");
-    let address = standard.trim_end_matches("(%.+)?");
-    format!(r"(?=\h{{0,4}}:){address}(?!\h|(?::\d+)?\.\d+\.\d)(?:%[\w.-]*\w)?")
-});
-
 /// A pattern's text so far, in the regex crate's syntax.
 struct Expansion<'a> {
     definitions: &'a BTreeMap<String, String>,
+    edition: Edition,
     regex: String,
     targets: Vec<(usize, GroupTarget)>,
     group_count: usize,
@@ -46,24 +38,31 @@ struct Expansion<'a> {
     class_depth: usize,
 }
 
+/// A compiled pattern.
+#[derive(Debug)]
+pub(super) struct CompiledGrok {
+    /// The pattern in the first edition that defines all its names.
+    pub(super) first: Alternative,
+    /// The pattern in the extended edition, if that differs.
+    pub(super) fallback: Option<Alternative>,
+}
+
 /// Compiles a pattern. The user's `definitions` take precedence over the standard ones.
 pub(super) fn compile(
     pattern: &str,
     definitions: &BTreeMap<String, String>,
-) -> Result<Alternative, PatternError> {
-    let mut expansion = Expansion {
-        definitions,
-        regex: "(?sm)".to_owned(),
-        targets: Vec::new(),
-        group_count: 0,
-        path: Vec::new(),
-        class_depth: 0,
+) -> Result<CompiledGrok, PatternError> {
+    let extended = Expansion::new(pattern, definitions, Edition::Extended);
+    let Ok(base) = Expansion::new(pattern, definitions, Edition::Base) else {
+        return Ok(CompiledGrok { first: extended?.compile(pattern)?, fallback: None });
     };
-    expansion.add(pattern)?;
 
-    let help = "write a backslash before a literal bracket or sign; back references are not supported";
-    let matcher = Matcher::new(&expansion.regex).map_err(|message| error(pattern, message, help))?;
-    Ok(Alternative { search: GroupSearch::Matcher(matcher), groups: expansion.targets })
+    // A pattern stays valid if only its extended form exceeds a limit.
+    let fallback = match extended {
+        Ok(extended) if extended.regex != base.regex => extended.compile(pattern).ok(),
+        _ => None,
+    };
+    Ok(CompiledGrok { first: base.compile(pattern)?, fallback })
 }
 
 /// An error about the text with which the unread part starts.
@@ -72,6 +71,30 @@ fn error(text: &str, message: impl Into<String>, help: &str) -> PatternError {
 }
 
 impl<'a> Expansion<'a> {
+    fn new(
+        pattern: &'a str,
+        definitions: &'a BTreeMap<String, String>,
+        edition: Edition,
+    ) -> Result<Self, PatternError> {
+        let mut expansion = Expansion {
+            definitions,
+            edition,
+            regex: "(?sm)".to_owned(),
+            targets: Vec::new(),
+            group_count: 0,
+            path: Vec::new(),
+            class_depth: 0,
+        };
+        expansion.add(pattern)?;
+        Ok(expansion)
+    }
+
+    fn compile(self, pattern: &str) -> Result<Alternative, PatternError> {
+        let help = "write a backslash before a literal bracket or sign; back references are not supported";
+        let matcher = Matcher::new(&self.regex).map_err(|message| error(pattern, message, help))?;
+        Ok(Alternative { search: GroupSearch::Matcher(matcher), groups: self.targets })
+    }
+
     fn add(&mut self, pattern: &'a str) -> Result<(), PatternError> {
         let mut at = 0;
         while at < pattern.len() {
@@ -210,7 +233,7 @@ impl<'a> Expansion<'a> {
 
     fn definition(&self, name: &str, reference: &str) -> Result<&'a str, PatternError> {
         let own = self.definitions.iter().map(|(name, text)| (name.as_str(), text.as_str()));
-        let all = own.chain([("IPV6", IPV6.as_str())]).chain(::grok::patterns().iter().copied());
+        let all = own.chain(self.edition.definitions().iter().map(|(name, text)| (*name, text.as_str())));
         let found = all.clone().find(|(known, _)| *known == name);
         found.map(|(_, text)| text).ok_or_else(|| {
             let near = suggest::near_miss(name, all.map(|(known, _)| known));
@@ -262,7 +285,7 @@ mod tests {
 
     /// The text of the first field.
     fn find<'t>(pattern: &str, text: &'t str) -> Result<Option<&'t str>, Exhausted> {
-        let compiled = compile(pattern, &BTreeMap::new()).unwrap();
+        let compiled = compile(pattern, &BTreeMap::new()).unwrap().first;
         let mut groups = Groups::default();
         let is_found = compiled.search.find(text.as_bytes(), &mut groups)?;
         Ok(groups.get(compiled.groups[0].0).filter(|_| is_found).map(|part| &text[part]))
@@ -270,7 +293,8 @@ mod tests {
 
     #[test]
     fn every_standard_pattern_compiles() {
-        let failures = ::grok::patterns()
+        let failures = Edition::Extended
+            .definitions()
             .iter()
             .filter_map(|(name, text)| Some((*name, compile(text, &BTreeMap::new()).err()?.message)));
         assert_eq!(Vec::from_iter(failures), []);
