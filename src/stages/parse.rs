@@ -32,7 +32,7 @@ use regex::bytes::Regex;
 
 pub use level_scale::low_digit;
 pub use literal_filter::LiteralFilter;
-pub use settings::{DateOrder, GrokPatterns, Multiline, ParseOptions, ParseSettings};
+pub use settings::{DateOrder, GrokPatterns, Multiline, PairOptions, ParseOptions, ParseSettings};
 pub use state::ParseState;
 pub use unwrap::find_fields;
 
@@ -49,6 +49,7 @@ use crate::event::{
 use crate::lexer::date_order::DateOrders;
 use crate::skipping::RequiredLiterals;
 use custom_pattern::{PatternError, PatternRule};
+use formats::pairs::PairSyntax;
 use multiline::{MultilineBatch, MultilineScratch};
 use settings::ParseFormat;
 
@@ -170,11 +171,26 @@ impl Parse {
                 PatternRule::from_grok(patterns, &map.grok_definitions.unwrap_or_default(), settings, diags);
             parse.format = ParseFormat::Rule(Arc::new(rule));
         }
-        let given = [map.format.is_some(), map.regex.is_some(), map.pattern.is_some(), map.grok.is_some()];
+
+        if let Some(pairs) = &map.pairs {
+            let separator = pairs.separator.as_deref().unwrap_or(" ");
+            let assign = pairs.assign.as_deref().unwrap_or("=");
+            if let Some(syntax) = PairSyntax::new(separator, assign, settings, diags) {
+                parse.format = ParseFormat::Pairs(Arc::new(syntax));
+            }
+        }
+
+        let given = [
+            map.format.is_some(),
+            map.regex.is_some(),
+            map.pattern.is_some(),
+            map.grok.is_some(),
+            map.pairs.is_some(),
+        ];
         if given.iter().filter(|given| **given).count() > 1 {
             diags.error(
                 settings.range(),
-                "format, regex, pattern and grok are mutually exclusive",
+                "format, regex, pattern, grok and pairs are mutually exclusive",
                 "more than one is set",
                 Some("keep one".to_owned()),
             );
@@ -436,7 +452,9 @@ impl Scan for Parse {
     }
 
     fn push_down(&mut self, required: &RequiredLiterals) -> bool {
-        if matches!(self.format, ParseFormat::Rule(_) | ParseFormat::Text) || self.reparse.get().is_some() {
+        if matches!(self.format, ParseFormat::Rule(_) | ParseFormat::Pairs(_) | ParseFormat::Text)
+            || self.reparse.get().is_some()
+        {
             return false;
         }
         // Levels have too many spellings to search for (numbers, letters, implied by crash reports). Instead, unwanted

@@ -20,6 +20,7 @@ mod level_first;
 pub(super) mod logfmt;
 mod message;
 mod node;
+pub(super) mod pairs;
 mod registry;
 mod rust;
 mod scanner;

@@ -188,6 +188,12 @@ impl RecordParser {
         match cx.format {
             ParseFormat::Text => return ExtraFields::default(),
             ParseFormat::Rule(rule) => return rule.parse(batch, row, span, zone_state, cx.zone),
+            ParseFormat::Pairs(syntax) => {
+                if !syntax.parse_line(text, &mut self.parsed) {
+                    return ExtraFields::default();
+                }
+                return self.apply_pairs(batch, row, span, zone_state, cx);
+            }
             ParseFormat::Auto | ParseFormat::Json => {
                 if text.first() == Some(&b'{') && trim_end(text).last() == Some(&b'}') {
                     self.json.scale = cx.scale;
@@ -221,10 +227,7 @@ impl RecordParser {
             self.parsed.clear();
             let forced = matches!(cx.format, ParseFormat::Logfmt);
             if logfmt::parse_line(text, forced, &mut self.parsed) {
-                let message = span.slice(self.parsed.message.start, self.parsed.message.end);
-                let quoted = logfmt::is_quoted(text, &self.parsed.message);
-                let message = if quoted { batch.text.mark_escaped(message) } else { message };
-                return self.apply_parsed(batch, row, span, message, zone_state, cx);
+                return self.apply_pairs(batch, row, span, zone_state, cx);
             }
             if forced {
                 return ExtraFields::default();
@@ -237,6 +240,22 @@ impl RecordParser {
             return ExtraFields::default();
         }
         let message = span.slice(self.parsed.message.start, self.parsed.message.end);
+        self.apply_parsed(batch, row, span, message, zone_state, cx)
+    }
+
+    /// Like [`Self::apply_parsed`], for a line of pairs, whose message may be quoted.
+    #[inline(always)]
+    fn apply_pairs(
+        &mut self,
+        batch: &mut Batch,
+        row: &mut Row,
+        span: Span,
+        zone_state: &mut ZoneState,
+        cx: RecordContext<'_>,
+    ) -> ExtraFields {
+        let message = span.slice(self.parsed.message.start, self.parsed.message.end);
+        let quoted = logfmt::is_quoted(batch.text.stored(span), &self.parsed.message);
+        let message = if quoted { batch.text.mark_escaped(message) } else { message };
         self.apply_parsed(batch, row, span, message, zone_state, cx)
     }
 
@@ -487,6 +506,9 @@ impl RecordParser {
                 let extra = self.read_plain(batch, row, whole, zone_state, cx);
                 trim_message(batch, row);
                 return extra;
+            }
+            (ParseFormat::Pairs(syntax), _) if syntax.spans_lines() => {
+                return self.read_plain(batch, row, whole, zone_state, cx);
             }
             (ParseFormat::Auto, RecordClass::Rich | RecordClass::RichBare) => {
                 if let Some(extra) = self.read_rich(batch, row, whole, zone_state, cx) {

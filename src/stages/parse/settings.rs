@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::custom_pattern::PatternRule;
+use super::formats::pairs::PairSyntax;
 use crate::config::toggle::Toggle;
 use crate::config::units::Size;
 use crate::event::envelope::EnvelopeFields;
@@ -50,6 +51,8 @@ pub struct ParseOptions {
     pub grok: Option<GrokPatterns>,
     /// Further patterns for `grok`, by name: `{ ORDER: "ORD-[0-9]+" }`.
     pub grok_definitions: Option<BTreeMap<String, String>>,
+    /// Read keys and values with these separators: `{ separator: "|", assign: ":" }`; see [Pairs](stages.md#pairs).
+    pub pairs: Option<PairOptions>,
     /// Parse the text of this field instead of the record; see [Parsing one field](#parsing-one-field).
     pub field: Option<String>,
     /// With `field`: store the result as one object under this name, or with `record` as the record's own fields.
@@ -70,6 +73,16 @@ pub struct ParseOptions {
     /// Find the log line inside each record of a shipper or a log service, and parse it too. A map names the fields
     /// `message`, `time`, `level` and `server` instead of finding them by their content. Default: `false`.
     pub unwrap: Option<Toggle<EnvelopeFields>>,
+}
+
+/// The separators of `pairs`.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct PairOptions {
+    /// The text between two pairs, of one or more characters. Default: a space.
+    pub separator: Option<String>,
+    /// The text between a key and its value, of one or more characters. Default: `=`.
+    pub assign: Option<String>,
 }
 
 /// One grok pattern, or several.
@@ -172,6 +185,8 @@ pub enum ParseFormat {
     Json,
     /// `key=value`.
     Logfmt,
+    /// Pairs with configured separators.
+    Pairs(Arc<PairSyntax>),
     /// Lines are joined but not parsed.
     Text,
     /// A named log format.

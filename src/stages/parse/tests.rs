@@ -1,4 +1,5 @@
 mod runtimes;
+mod separated;
 
 use std::path::Path;
 use std::sync::Arc;

@@ -22,14 +22,14 @@ pub fn parse_line(line: &[u8], forced: bool, out: &mut ParsedLine) -> bool {
         return false;
     }
     out.clear();
-    let (mut at, mut standard_keys) = (0, 0);
-    let mut message: Option<Range<usize>> = None;
+    let mut at = 0;
+    let mut standard = StandardKeys::default();
     let mut has_words = false;
     while at < line.len() {
         let Some((key, value, end)) = pair(line, at) else {
             let Some(end) = word_at(line, at) else { return false };
             has_words = true;
-            match &mut message {
+            match &mut standard.message {
                 Some(message) if message.end + 1 == at && !is_quoted(line, message) => message.end = end,
                 _ => out.fields.push((at..end, FieldValue::Text(end..end))),
             }
@@ -37,6 +37,32 @@ pub fn parse_line(line: &[u8], forced: bool, out: &mut ParsedLine) -> bool {
             continue;
         };
         at = skip_separator(line, end);
+        standard.add(line, key, value, out);
+    }
+
+    if !forced
+        && (standard.count == 0 || standard.count + out.fields.len() < 2 || has_words && standard.count < 2)
+    {
+        return false;
+    }
+
+    standard.finish(line, out);
+    out.format = "logfmt";
+    true
+}
+
+/// Sorts the pairs of a line into its time, level, message, logger and record fields.
+#[derive(Default)]
+pub(super) struct StandardKeys {
+    /// The number of pairs that gave a time, level or message.
+    count: usize,
+    message: Option<Range<usize>>,
+}
+
+impl StandardKeys {
+    /// Stores a pair in the field that its key names.
+    #[inline(always)]
+    pub(super) fn add(&mut self, line: &[u8], key: Range<usize>, value: FieldValue, out: &mut ParsedLine) {
         let text = match &value {
             FieldValue::Text(range) | FieldValue::Escaped(range) | FieldValue::Json(range) => range.clone(),
             _ => 0..0,
@@ -46,8 +72,8 @@ pub fn parse_line(line: &[u8], forced: bool, out: &mut ParsedLine) -> bool {
                 out.time = timestamp::parse_time(&line[text.clone()])
                     .or_else(|| timestamp::parse_epoch_text(&line[text]));
                 if out.time.is_some() {
-                    standard_keys += 1;
-                    continue;
+                    self.count += 1;
+                    return;
                 }
             }
             b"level" | b"lvl" | b"severity" | b"loglevel" if out.level.is_none() => {
@@ -55,36 +81,34 @@ pub fn parse_line(line: &[u8], forced: bool, out: &mut ParsedLine) -> bool {
                 out.level = Level::parse(word).or_else(|| Level::parse_with_offset(word));
                 if out.level.is_some() {
                     out.level_text = text;
-                    standard_keys += 1;
-                    continue;
+                    self.count += 1;
+                    return;
                 }
             }
-            b"msg" | b"message" if message.is_none() => {
-                message = Some(text);
-                standard_keys += 1;
-                continue;
+            b"msg" | b"message" if self.message.is_none() => {
+                self.message = Some(text);
+                self.count += 1;
+                return;
             }
             b"logger" | b"component" | b"logger_name"
                 if out.logger.is_empty() && !matches!(value, FieldValue::Escaped(_)) =>
             {
                 out.logger = text;
-                continue;
+                return;
             }
             _ => {}
         }
         out.fields.push((key, value));
     }
-    if !forced
-        && (standard_keys == 0 || standard_keys + out.fields.len() < 2 || has_words && standard_keys < 2)
-    {
-        return false;
+
+    /// Sets the message, which is the whole line if no pair has one.
+    #[inline(always)]
+    pub(super) fn finish(mut self, line: &[u8], out: &mut ParsedLine) {
+        if self.message.is_none() && (out.time.is_some() || out.level.is_some()) {
+            self.message = take_event(line, out);
+        }
+        out.message = self.message.unwrap_or(0..line.len());
     }
-    if message.is_none() && (out.time.is_some() || out.level.is_some()) {
-        message = take_event(line, out);
-    }
-    out.format = "logfmt";
-    out.message = message.unwrap_or(0..line.len());
-    true
 }
 
 /// Parses a line of two or more pairs and nothing else, whatever their keys.
@@ -203,7 +227,8 @@ fn pair(line: &[u8], at: usize) -> Option<(Range<usize>, FieldValue, usize)> {
 }
 
 /// A bare value: a number, true or false as JSON, else text.
-fn plain_value(line: &[u8], range: Range<usize>) -> FieldValue {
+#[inline]
+pub(super) fn plain_value(line: &[u8], range: Range<usize>) -> FieldValue {
     let text = &line[range.clone()];
     let json = match text.first() {
         Some(b'0'..=b'9' | b'-') => is_number(text),
