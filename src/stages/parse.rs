@@ -32,7 +32,9 @@ use regex::bytes::Regex;
 
 pub use level_scale::low_digit;
 pub use literal_filter::LiteralFilter;
-pub use settings::{DateOrder, GrokPatterns, Multiline, PairOptions, ParseOptions, ParseSettings};
+pub use settings::{
+    CsvOptions, CsvSettings, DateOrder, GrokPatterns, Multiline, PairOptions, ParseOptions, ParseSettings,
+};
 pub use state::ParseState;
 pub use unwrap::find_fields;
 
@@ -172,6 +174,14 @@ impl Parse {
             parse.format = ParseFormat::Rule(Arc::new(rule));
         }
 
+        if let Some(csv) = &map.csv
+            && let Some(rule) = csv.compile(settings, diags)
+        {
+            parse.format = ParseFormat::Rule(Arc::new(rule));
+            // A row that starts with padding or a tab would be joined to the previous one.
+            parse.multiline = Multiline::Off;
+        }
+
         if let Some(pairs) = &map.pairs {
             let separator = pairs.separator.as_deref().unwrap_or(" ");
             let assign = pairs.assign.as_deref().unwrap_or("=");
@@ -185,12 +195,13 @@ impl Parse {
             map.regex.is_some(),
             map.pattern.is_some(),
             map.grok.is_some(),
+            map.csv.is_some(),
             map.pairs.is_some(),
         ];
         if given.iter().filter(|given| **given).count() > 1 {
             diags.error(
                 settings.range(),
-                "format, regex, pattern, grok and pairs are mutually exclusive",
+                "format, regex, pattern, grok, csv and pairs are mutually exclusive",
                 "more than one is set",
                 Some("keep one".to_owned()),
             );

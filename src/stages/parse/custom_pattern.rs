@@ -1,10 +1,11 @@
-//! User-defined log formats: a regular expression with named, typed groups, a pattern with placeholders, or grok.
+//! User-defined log formats: a regular expression with named, typed groups, a pattern with placeholders, grok or CSV.
 //!
 //! * A rule is matched against the whole record, including joined lines. Unmatched records stay plain text.
 //! * `timestamp`, `level`, `message` and `logger` set those fields; any other name becomes a record field.
 //! * A value that does not parse as its type is omitted and counted.
 
 mod ambiguity;
+pub(super) mod columns;
 mod grok;
 mod grok_library;
 mod matcher;
@@ -25,6 +26,7 @@ use crate::event::time_resolution::{DefaultZone, ZoneState, set_time};
 use crate::event::{
     Batch, Cell, Field, FieldType, Level, Presence, RecordField, Row, RowFlags, Schema, Span,
 };
+use columns::CsvLayout;
 use matcher::{Exhausted, Groups, Matcher};
 
 /// The field that a capture group sets.
@@ -35,6 +37,17 @@ enum GroupTarget {
     Message,
     Logger,
     Custom(String, GroupReader),
+}
+
+impl GroupTarget {
+    fn ty(&self) -> FieldType {
+        match self {
+            GroupTarget::Timestamp => FieldType::Time,
+            GroupTarget::Level => FieldType::Level,
+            GroupTarget::Message | GroupTarget::Logger => FieldType::Text,
+            GroupTarget::Custom(_, reader) => reader.ty,
+        }
+    }
 }
 
 /// The type and unit used to parse a group's text.
@@ -62,6 +75,7 @@ struct Alternative {
 enum GroupSearch {
     Regex(Regex),
     Matcher(Matcher),
+    Csv(CsvLayout),
 }
 
 impl GroupSearch {
@@ -69,6 +83,7 @@ impl GroupSearch {
         match self {
             GroupSearch::Regex(regex) => Ok(groups.read(regex, text)),
             GroupSearch::Matcher(matcher) => matcher.find(text, groups),
+            GroupSearch::Csv(layout) => Ok(layout.split(text, groups)),
         }
     }
 }
@@ -383,12 +398,19 @@ impl PatternRule {
             return extra;
         };
 
+        let is_csv = matches!(matched.search, GroupSearch::Csv(_));
+        let span = if is_csv { batch.text.push(&groups.cells) } else { span };
+
         row.flags.set(RowFlags::PARSED);
         let start = batch.pairs.len();
         for (group, target) in &matched.groups {
             let Some(range) = groups.get(*group).filter(|range| !self.is_grok || !range.is_empty()) else {
                 continue;
             };
+            if is_csv && range.is_empty() && target.ty() != FieldType::Text {
+                continue;
+            }
+
             let part = span.slice(range.start, range.end);
             let text = batch.text.stored(part);
             let misfit = match target {

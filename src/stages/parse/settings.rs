@@ -7,10 +7,11 @@ use regex::bytes::Regex;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::custom_pattern::PatternRule;
+use super::custom_pattern::{PatternRule, columns};
 use super::formats::pairs::PairSyntax;
 use crate::config::toggle::Toggle;
 use crate::config::units::Size;
+use crate::config::{Diags, Settings};
 use crate::event::envelope::EnvelopeFields;
 
 /// Joins the lines of a record (stack traces, wrapped and indented lines, PEM keys) and extracts its time, level,
@@ -51,6 +52,9 @@ pub struct ParseOptions {
     pub grok: Option<GrokPatterns>,
     /// Further patterns for `grok`, by name: `{ ORDER: "ORD-[0-9]+" }`.
     pub grok_definitions: Option<BTreeMap<String, String>>,
+    /// Read each line as a row of CSV with these columns: `[timestamp, level, "status:int", _, message]`. A map also
+    /// sets the separator; see [CSV](stages.md#csv). It changes the default of `multiline` to `off`.
+    pub csv: Option<CsvSettings>,
     /// Read keys and values with these separators: `{ separator: "|", assign: ":" }`; see [Pairs](stages.md#pairs).
     pub pairs: Option<PairOptions>,
     /// Parse the text of this field instead of the record; see [Parsing one field](#parsing-one-field).
@@ -73,6 +77,39 @@ pub struct ParseOptions {
     /// Find the log line inside each record of a shipper or a log service, and parse it too. A map names the fields
     /// `message`, `time`, `level` and `server` instead of finding them by their content. Default: `false`.
     pub unwrap: Option<Toggle<EnvelopeFields>>,
+}
+
+/// The columns of `csv`, alone or with a separator.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(untagged)]
+pub enum CsvSettings {
+    /// The columns of rows with commas.
+    Columns(Vec<String>),
+    /// The columns and their separator.
+    Map(CsvOptions),
+}
+
+/// The long form of `csv`.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CsvOptions {
+    /// One name for each cell of a row. As in `pattern`, `name:int` adds a type and `_` skips the cell.
+    pub columns: Vec<String>,
+    /// The ASCII character between two cells, such as `";"` or `"\t"`. Default: `","`.
+    pub separator: Option<String>,
+}
+
+impl CsvSettings {
+    /// Compiles the rule, and reports each error with its location.
+    pub(super) fn compile(&self, settings: &Settings<'_>, diags: &mut Diags) -> Option<PatternRule> {
+        match self {
+            CsvSettings::Columns(names) => columns::compile(names, &["csv"], ",", settings, diags),
+            CsvSettings::Map(options) => {
+                let separator = options.separator.as_deref().unwrap_or(",");
+                columns::compile(&options.columns, &["csv", "columns"], separator, settings, diags)
+            }
+        }
+    }
 }
 
 /// The separators of `pairs`.
@@ -191,6 +228,6 @@ pub enum ParseFormat {
     Text,
     /// A named log format.
     Named(String),
-    /// A user-defined regex or pattern.
+    /// A user-defined regex, pattern or list of CSV columns.
     Rule(Arc<PatternRule>),
 }

@@ -43,6 +43,8 @@ pub(super) struct Groups {
     /// The start and the end of each group, then the places that loops and wildcards save.
     slots: Vec<Option<usize>>,
     stack: Vec<Backtrack>,
+    /// The unquoted cells of the last CSV row. Its groups are places in this text, not in the record.
+    pub(super) cells: Vec<u8>,
 }
 
 #[derive(Debug)]
@@ -67,6 +69,19 @@ impl Groups {
     /// The place of a group that took part in the match.
     pub(super) fn get(&self, group: usize) -> Option<Range<usize>> {
         Some((*self.slots.get(2 * group)?)?..(*self.slots.get(2 * group + 1)?)?)
+    }
+
+    /// Takes the cells of a row as the groups from 1 on.
+    pub(super) fn set_cells<'c>(&mut self, cells: impl Iterator<Item = &'c [u8]>) {
+        self.cells.clear();
+        self.slots.clear();
+        self.slots.extend([None, None]);
+
+        for cell in cells {
+            self.slots.push(Some(self.cells.len()));
+            self.cells.extend_from_slice(cell);
+            self.slots.push(Some(self.cells.len()));
+        }
     }
 
     /// Takes the groups of a regular expression. Returns whether it matches.

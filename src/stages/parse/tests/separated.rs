@@ -78,8 +78,65 @@ fn invalid_pair_settings_are_refused() {
     assert_refused(json!({ "pairs": {}, "format": "json" }), "mutually exclusive");
 }
 
+#[test]
+fn csv_rows_match_their_columns() {
+    for (line, expected) in [
+        ("x,1,skipped,y", Some("a=x n=1 b=y")),
+        ("\u{feff}\"x,\"\"y\"\"\",1,,z\r", Some("a=x,\"y\" n=1 b=z")),
+        (" x , 1 ,, \" y\"", Some("a=x n=1 b= y")),
+        (",,,", Some("a= b=")),
+        ("a,many,,b", Some("a=a b=b")),
+        ("x,1,y", None),
+        ("x,1,,y,", None),
+        ("x,1,,\"open", None),
+        ("x,1,,y\nx,2,,y", None),
+        ("First,N,Third,Last", None),
+    ] {
+        assert_eq!(fields(&json!({ "csv": ["a", "n:int", "_", "b"] }), line).as_deref(), expected, "{line}");
+    }
+    assert_eq!(fields(&json!({ "csv": ["a", "_", "b"] }), "A,other,B"), None);
+}
+
+#[test]
+fn csv_sets_built_in_fields_or_an_object() {
+    let csv = json!({ "columns": ["timestamp", "n:int", "message"], "separator": "\t" });
+    let lines = ["When\tCount\tText", "2026-03-03T10:00:00Z\t1\tfirst", "\t\tsecond"];
+
+    let mut batch = testing::batch(&lines);
+    testing::apply(&testing::stage("parse", json!({ "csv": csv })).unwrap(), &mut batch);
+    assert_eq!([0, 1, 2].map(|row| show(&batch, row, "message")), [lines[0], "first", "second"]);
+    assert_eq!(show(&batch, 1, "timestamp"), "1772532000000000000");
+    assert_eq!(batch.counts.unparsed, 1);
+    assert_eq!(batch.counts.type_misses, 0);
+
+    let batch = parse(json!({ "csv": csv, "field": "message", "into": "inner" }), testing::batch(&lines));
+    assert_eq!(show(&batch, 2, "inner"), r#"{"timestamp":"","message":"second"}"#);
+    assert_eq!(batch.counts.unparsed, 1);
+}
+
+#[test]
+fn invalid_csv_settings_are_refused() {
+    assert_refused(json!({ "csv": ["_"] }), "names no column");
+    assert_refused(json!({ "csv": ["a", "a:int"] }), "two columns");
+    assert_refused(json!({ "csv": ["a:big"] }), "unknown type");
+    assert_refused(json!({ "csv": { "columns": ["a"], "separator": "||" } }), "cannot separate");
+    assert_refused(json!({ "csv": ["a"], "pairs": {} }), "mutually exclusive");
+}
+
 proptest::proptest! {
     #![proptest_config(crate::lexer::seeded())]
+
+    #[test]
+    fn written_cells_round_trip(cells in vec(r#"[xé,;"\\ \n]{0,5}"#, 1..4), separator in "[,;\t]") {
+        let written = Vec::from_iter(cells.iter().map(|cell| format!("\"{}\"", cell.replace('"', "\"\""))));
+        let expected = match &cells[..] {
+            [a, b] => Some(format!("a={a} b={b}")),
+            _ => None,
+        };
+
+        let settings = json!({ "csv": { "columns": ["a", "b"], "separator": separator } });
+        assert_eq!(fields(&settings, &written.join(&separator)), expected);
+    }
 
     #[test]
     fn written_pairs_round_trip(values in vec(r#"[aé|:"'\\ ]{0,5}"#, 1..5), separator in "[|; \t]{1,3}") {
