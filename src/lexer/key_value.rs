@@ -24,7 +24,7 @@ pub enum FieldValue {
 
 /// Whether a key may contain the byte.
 #[inline]
-pub fn is_key(c: u8) -> bool {
+pub const fn is_key(c: u8) -> bool {
     c.is_ascii_alphanumeric() || matches!(c, b'_' | b'.' | b'-' | b'/' | b'@' | b'$' | b'#')
 }
 

@@ -136,7 +136,17 @@ pub fn is_quoted(line: &[u8], message: &Range<usize>) -> bool {
 
 /// A key may also contain colons, which in prose would belong to a label or a URL.
 fn is_key(b: u8) -> bool {
-    key_value::is_key(b) || b == b':'
+    const IS_KEY: [bool; 256] = {
+        let mut table = [false; 256];
+        let mut byte = 0u8;
+        while byte.is_ascii() {
+            table[byte as usize] = key_value::is_key(byte) || byte == b':';
+            byte += 1;
+        }
+        table
+    };
+
+    IS_KEY[b as usize]
 }
 
 /// Returns the end of the bare word at `at`, unless it contains `=` or a quote.
