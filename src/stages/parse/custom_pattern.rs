@@ -399,7 +399,6 @@ impl PatternRule {
         };
 
         let is_csv = matches!(matched.search, GroupSearch::Csv(_));
-        let span = if is_csv { batch.text.push(&groups.cells) } else { span };
 
         row.flags.set(RowFlags::PARSED);
         let start = batch.pairs.len();
@@ -411,7 +410,11 @@ impl PatternRule {
                 continue;
             }
 
-            let part = span.slice(range.start, range.end);
+            let part = if range.end <= span.len() {
+                span.slice(range.start, range.end)
+            } else {
+                batch.text.push(&groups.cells[range.start - span.len()..range.end - span.len()])
+            };
             let text = batch.text.stored(part);
             let misfit = match target {
                 GroupTarget::Message if self.is_grok => {

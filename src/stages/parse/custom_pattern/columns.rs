@@ -94,7 +94,7 @@ impl CsvLayout {
                 return false;
             }
 
-            groups.set_cells(reader.cells());
+            groups.set_cells(record, self.separator, reader.cells());
             true
         })
     }

@@ -43,7 +43,7 @@ pub(super) struct Groups {
     /// The start and the end of each group, then the places that loops and wildcards save.
     slots: Vec<Option<usize>>,
     stack: Vec<Backtrack>,
-    /// The unquoted cells of the last CSV row. Its groups are places in this text, not in the record.
+    /// The cells of the last CSV row that differ from their text in the record. Their places count on from the record's end.
     pub(super) cells: Vec<u8>,
 }
 
@@ -71,16 +71,36 @@ impl Groups {
         Some((*self.slots.get(2 * group)?)?..(*self.slots.get(2 * group + 1)?)?)
     }
 
-    /// Takes the cells of a row as the groups from 1 on.
-    pub(super) fn set_cells<'c>(&mut self, cells: impl Iterator<Item = &'c [u8]>) {
+    /// Takes the cells of a record as the groups from 1 on. A cell stays a part of the record if it can, so that masking
+    /// it also masks the record.
+    pub(super) fn set_cells<'c>(
+        &mut self,
+        record: &[u8],
+        separator: u8,
+        cells: impl Iterator<Item = &'c [u8]>,
+    ) {
         self.cells.clear();
         self.slots.clear();
         self.slots.extend([None, None]);
 
+        let mut at = 0;
         for cell in cells {
-            self.slots.push(Some(self.cells.len()));
-            self.cells.extend_from_slice(cell);
-            self.slots.push(Some(self.cells.len()));
+            let rest = &record[at..];
+            let padding =
+                rest.iter().take_while(|byte| **byte != separator && byte.is_ascii_whitespace()).count();
+            let is_quoted = rest.get(padding) == Some(&b'"');
+            let in_record = at + padding + usize::from(is_quoted);
+            let doubled = if is_quoted { memchr::memchr_iter(b'"', cell).count() } else { 0 };
+
+            let mut start = in_record;
+            if doubled > 0 || !record[in_record..].starts_with(cell) {
+                start = record.len() + self.cells.len();
+                self.cells.extend_from_slice(cell);
+            }
+            self.slots.extend([Some(start), Some(start + cell.len())]);
+
+            let end = record.len().min(in_record + cell.len() + doubled);
+            at = memchr::memchr(separator, &record[end..]).map_or(record.len(), |len| end + len + 1);
         }
     }
 
