@@ -2,6 +2,8 @@
 
 use std::ops::Range;
 
+use super::secret_names::NameKind;
+use super::secret_values::is_secret_value;
 use super::value_extent::is_quote;
 use super::value_shapes::{Evidence, JUDGED_LEN, may_be_prose};
 
@@ -26,7 +28,8 @@ pub fn in_url(text: &[u8], at: usize) -> Option<Range<usize>> {
     match memchr::memchr(b':', &rest[..end]) {
         // Some services take their key as the user, with any password.
         Some(colon) if colon >= 20 && Evidence::Generated.is_in(&rest[..colon]) => Some(at..at + end),
-        Some(colon) => Evidence::Any.is_in(&rest[colon + 1..end]).then_some(at + colon + 1..at + end),
+        Some(colon) => is_secret_value(b"", NameKind::Password, &rest[colon + 1..end])
+            .then_some(at + colon + 1..at + end),
         None => (end >= 16 && !may_be_prose(&rest[..end])).then(|| at..at + end),
     }
 }

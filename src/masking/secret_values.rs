@@ -117,8 +117,11 @@ pub fn is_secret_value(name: &[u8], kind: NameKind, value: &[u8]) -> bool {
     }
 
     let is_path = matches!(start, [b'/', ..] | [b'~' | b'.', b'/', ..])
-        && (name.ends_with(b"PWD")
-            || kind != NameKind::Password && is_location(start) && !has_inner_capital(start));
+        && (matches!(name, b"PWD" | b"OLDPWD")
+            || kind != NameKind::Password
+                && is_location(start)
+                && !has_inner_capital(start)
+                && !start.last().is_some_and(u8::is_ascii_digit));
     // `pass=12 fail=0`, `sig=15`, `secrets: 3`
     let is_count =
         start.len() <= 3 && start.iter().all(u8::is_ascii_digit) && (name.ends_with(b"s") || name == b"sig");
