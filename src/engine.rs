@@ -45,6 +45,7 @@ use crate::output::dead_letter::{DeadLetter, DeadLetters};
 use crate::output::delivery::LastRetries;
 use crate::output::delivery::spool::SpoolError;
 use crate::plan::{Branch, PlannedStage};
+use crate::stages::watch::StepWatch;
 use crate::telemetry::error_chain;
 use crate::telemetry::health::SinkHealth;
 use crate::telemetry::{BranchCounters, Progress};
@@ -193,6 +194,7 @@ pub enum StartError {
 struct EngineState {
     started: Instant,
     input_watch: Option<Arc<input_watch::InputWatch>>,
+    step_watch: StepWatch,
     tap: Arc<tap::Tap>,
     /// The run reads an aggregator's queue instead of the pipeline's sources.
     is_downstream: bool,

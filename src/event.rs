@@ -12,6 +12,7 @@ mod file_offset;
 pub mod flags;
 pub mod id;
 pub mod json;
+pub mod key_path;
 pub mod observed;
 pub mod partition;
 mod pattern_cache;

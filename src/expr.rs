@@ -14,7 +14,9 @@ pub mod eval;
 pub(crate) mod field_refs;
 pub mod functions;
 pub(crate) mod json_builder;
+pub(crate) mod json_edit;
 mod missing;
+pub mod operations;
 pub mod parse;
 pub mod requirement;
 mod term;
@@ -116,6 +118,11 @@ impl From<Expr> for ValueExpr {
 }
 
 impl ValueExpr {
+    /// The expression as it was written.
+    pub fn as_str(&self) -> &str {
+        &self.text
+    }
+
     /// The field, if the expression is only a name without backticks.
     pub fn as_bare_field(&self) -> Option<Field> {
         self.as_field().filter(|field| field.name() == self.text)

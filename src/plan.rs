@@ -28,6 +28,7 @@ use crate::platform::discovery::EngineChoice;
 use crate::platform::select::Selection;
 use crate::stages::Stage;
 use crate::stages::aggregator::DynAggregator;
+use crate::stages::watch::StepWatch;
 
 pub use build::{CheckOptions, CheckedPipeline};
 pub use file_conflicts::find_output_conflict;
@@ -49,6 +50,8 @@ pub struct Plan {
     pub alerts: Option<alerting::PlannedAlerts>,
     /// The dashboard in the browser, which the command serves beside the engine.
     pub web: Option<web::PlannedWeb>,
+    /// The steps of all stages, which the engine watches.
+    pub watch: StepWatch,
 }
 
 /// A source of a plan.

@@ -11,6 +11,7 @@ pub(crate) mod fields;
 pub mod filebeat_hints;
 pub mod filter;
 pub mod keep;
+mod key_limit;
 pub mod metrics;
 pub mod parse;
 pub mod period;
@@ -22,6 +23,7 @@ pub mod set;
 pub mod testing;
 pub mod throttle;
 pub mod unnest;
+pub mod watch;
 pub mod when;
 
 pub use fields::field_writer::read_only_reason;
@@ -33,6 +35,7 @@ use crate::config::{Diags, Settings};
 use crate::event::stage_state::{self, DynStageState, FlushReason, StageState};
 use crate::event::{Batch, FieldDemand, Nanos, Schema};
 use crate::skipping::{PushdownHint, RequiredLiterals, StageLiterals};
+use watch::StepList;
 
 const UNKNOWN: PushdownHint = PushdownHint::Opaque("it may inspect every record");
 
@@ -100,6 +103,15 @@ impl Stage {
         }
     }
 
+    /// See [`Map::watch`].
+    pub fn watch(&mut self, list: &mut StepList<'_>) {
+        match self {
+            Stage::Map(stage) => stage.watch(list),
+            Stage::Scan(stage) => stage.watch(list),
+            Stage::Aggregator(stage) => stage.watch(list),
+        }
+    }
+
     /// See [`Map::prune`].
     pub fn prune(&mut self, demand: &mut FieldDemand) {
         match self {
@@ -141,6 +153,9 @@ pub trait Map: Send + Sync {
     /// The schema after this stage.
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema;
 
+    /// Declares the steps that may have no effect, and keeps them to show them its events.
+    fn watch(&mut self, _list: &mut StepList<'_>) {}
+
     /// Transforms a batch in place.
     fn apply(&self, batch: &mut Batch);
 
@@ -175,6 +190,9 @@ pub trait Scan: Send + Sync {
 
     /// The schema after this stage.
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema;
+
+    /// See [`Map::watch`].
+    fn watch(&mut self, _list: &mut StepList<'_>) {}
 
     /// Creates an empty state.
     fn new_state(&self) -> Self::State;
@@ -212,6 +230,8 @@ pub trait Scan: Send + Sync {
 pub trait DynScan: Send + Sync {
     /// See [`Scan::check`].
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema;
+    /// See [`Map::watch`].
+    fn watch(&mut self, _list: &mut StepList<'_>) {}
     /// See [`Scan::new_state`].
     fn new_state(&self) -> Box<dyn DynStageState>;
     /// See [`StageState::restore`].
@@ -242,6 +262,9 @@ pub trait DynScan: Send + Sync {
 impl<S: Scan> DynScan for S {
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
         Scan::check(self, input, settings, diags)
+    }
+    fn watch(&mut self, list: &mut StepList<'_>) {
+        Scan::watch(self, list);
     }
     fn new_state(&self) -> Box<dyn DynStageState> {
         Box::new(Scan::new_state(self))

@@ -20,6 +20,7 @@ use crate::config::{Diags, Settings};
 use crate::engine::{self, EngineOptions};
 use crate::plan::alerting::ALERTS_BRANCH;
 use crate::plan::{CheckOptions, CheckedPipeline, PipelineText, Plan};
+use crate::stages::watch::{Moment, StepWatch};
 use crate::telemetry::error_chain;
 use expectations::Mismatch;
 use results::{FileResult, TestResult};
@@ -36,9 +37,11 @@ const MAX_TESTS: usize = 500;
 /// Runs the tests of one file.
 pub(crate) fn run_file(document: &PipelineText) -> FileResult {
     let mut tests = Vec::new();
+    let mut watches = Vec::new();
     let outcome = read_tests(document).and_then(|nodes| {
-        nodes.iter().try_for_each(|node| run_test(document, node).map(|test| tests.push(test)))
+        nodes.iter().try_for_each(|node| run_test(document, node, &mut watches).map(|test| tests.push(test)))
     });
+    StepWatch::log_for_all(&watches, Moment::End);
     FileResult { name: document.name.clone(), tests, invalid: outcome.err() }
 }
 
@@ -65,7 +68,11 @@ fn read_tests(document: &PipelineText) -> Result<Vec<Node>, Report> {
     if diags.has_errors() { Err(Report::new(files, diags, secrets)) } else { Ok(nodes) }
 }
 
-fn run_test(document: &PipelineText, node: &Node) -> Result<TestResult, Report> {
+fn run_test(
+    document: &PipelineText,
+    node: &Node,
+    watches: &mut Vec<StepWatch>,
+) -> Result<TestResult, Report> {
     let (started, settings) = (Instant::now(), Settings { node, dir: &document.folder });
     let CheckedPipeline { plan, report, sources, .. } = build_plan(document, node);
     let Some(mut plan) = plan else { return Err(report) };
@@ -84,6 +91,7 @@ fn run_test(document: &PipelineText, node: &Node) -> Result<TestResult, Report> 
     };
 
     let outputs = capture::replace_sinks(&mut plan);
+    watches.push(plan.watch.collect());
     let mismatches = match run_plan(plan, script) {
         Ok(()) => expectations::compare(&case, &outputs, &settings),
         Err(text) => vec![Mismatch { offset: node.range.start, text }],

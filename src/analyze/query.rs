@@ -132,7 +132,8 @@ impl RowStage {
     fn to_settings(&self) -> Option<serde_json::Value> {
         match self {
             RowStage::Filter(condition) => Some(json!({ "filter": condition.as_str() })),
-            RowStage::Set(name, value) => Some(json!({ "set": { name: value.as_str() } })),
+            // A query adds a column, and later steps can still read the dotted keys below its name.
+            RowStage::Set(name, value) => Some(json!({ "set": { format!("`{name}`"): value.as_str() } })),
             RowStage::Unnest(..) => None,
         }
     }

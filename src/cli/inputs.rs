@@ -326,7 +326,7 @@ impl InputFlags {
     /// Checks a request and prints its warnings. An invalid flag fails here, before anything is read.
     pub(super) fn check(&self, request: LogRequest) -> Result<PlannedRead, CommandError> {
         let mut read = request.check()?;
-        diagnostics::print_report(&read.warnings);
+        diagnostics::print_report(&read.certain_warnings());
         read.plan.run.lanes = self.threads.map(usize::from).or(read.plan.run.lanes);
         Ok(read)
     }

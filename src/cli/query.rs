@@ -11,6 +11,7 @@ use super::{CommandError, CommandResult, DONE, INTERRUPTED, USAGE, diagnostics, 
 use crate::analyze::query::{Query, QueryError, QueryFormat};
 use crate::event::unix_now;
 use crate::reading::arguments::Subject;
+use crate::stages::watch::remove_guesses;
 
 const EXAMPLES: &str = "\
 Steps, joined by |:
@@ -43,7 +44,10 @@ pub struct QueryArgs {
 /// Runs `mcpp query`.
 pub fn run(args: &QueryArgs) -> CommandResult {
     crate::expr::set_now(unix_now());
-    let (query, report) = Query::parse(&args.query, args.format, args.input.zone);
+    let (query, mut report) = Query::parse(&args.query, args.format, args.input.zone);
+    if let Some(query) = &query {
+        remove_guesses(&mut report, query.record_fields());
+    }
     diagnostics::print_report(&report);
     let query = query.ok_or_else(|| CommandError::reported(USAGE))?.shown_in(args.input.shown_zone());
     let period = args.input.period(unix_now())?;

@@ -13,6 +13,7 @@ use super::{
 };
 use crate::config::source_files::SourceFile;
 use crate::plan::{self, CheckedPipeline, PipelineText, Plan};
+use crate::stages::watch::remove_guesses;
 use api::RunningPipelines;
 use pipelines::PipelineStarter;
 
@@ -177,7 +178,10 @@ fn load(files: &[PathBuf]) -> Result<(Vec<PipelineText>, Vec<Plan>), CommandErro
 /// Prints the diagnostics and returns the plans if all pipelines are valid.
 fn require_valid(checked: impl IntoIterator<Item = CheckedPipeline>) -> Result<Vec<Plan>, CommandError> {
     let (mut plans, mut bad) = (Vec::new(), false);
-    for one in checked {
+    for mut one in checked {
+        if let Some(plan) = &one.plan {
+            remove_guesses(&mut one.report, &plan.watch.required_names());
+        }
         diagnostics::print_report(&one.report);
         bad |= one.plan.is_none();
         plans.extend(one.plan);

@@ -6,17 +6,13 @@ mod error_mark;
 mod level_evidence;
 mod tally;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use memchr::memmem;
-
-use crate::config::suggest::near_miss;
-use crate::event::field::{FILE, KNOWN};
-use crate::event::{Batch, Field, Identity, NO_TIME, Row};
+use crate::event::{Batch, Identity, NO_TIME, Row};
 use crate::input::decode::UnwrappedPrefix;
 use crate::masking::mask_text;
+use crate::stages::watch::StepWatch;
 use crate::telemetry::Progress;
 use crate::text::human::blank_controls;
 use crate::text::human::{bytes, clean};
@@ -30,14 +26,11 @@ const HUGE_RECORD: u64 = 64 << 10;
 /// The length of a quoted first line, in characters.
 const QUOTED_LEN: usize = 100;
 
-/// Limit on the field names that are kept for suggestions.
-const MAX_NAMES: usize = 1000;
-
 /// Watches the batches of a run after the shared stages.
 #[derive(Debug, Default)]
 pub struct InputWatch {
-    /// Each with whether a record has had it.
-    fields: Vec<(Field, AtomicBool)>,
+    /// Judges the fields and the comparisons.
+    steps: StepWatch,
     seen: Mutex<Seen>,
     tally: Tally,
 }
@@ -46,8 +39,6 @@ pub struct InputWatch {
 struct Seen {
     /// By name. The entry of an understood log is `None`.
     logs: BTreeMap<String, Option<Box<LogSample>>>,
-    names: BTreeSet<String>,
-    has_records: bool,
     /// Whether each log has a record that names no other deployment.
     has_own_records: BTreeMap<String, bool>,
 }
@@ -64,24 +55,12 @@ struct LogSample {
 
 impl InputWatch {
     /// Watches for all that could change the answer to a question.
-    pub fn new(question: Question) -> InputWatch {
-        let fields = BTreeSet::from_iter(question.fields.iter().map(|name| Field::named(name)));
-        let fields = fields
-            .into_iter()
-            .filter(|field| field.known().is_none() && !field.is_pattern() && !field.is_export_key());
-        InputWatch {
-            fields: fields.map(|field| (field, AtomicBool::new(false))).collect(),
-            seen: Mutex::default(),
-            tally: Tally::new(question),
-        }
+    pub fn new(question: Question, steps: StepWatch) -> InputWatch {
+        InputWatch { steps, seen: Mutex::default(), tally: Tally::new(question) }
     }
 
     fn lock(&self) -> MutexGuard<'_, Seen> {
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn unseen(&self) -> impl Iterator<Item = &(Field, AtomicBool)> {
-        self.fields.iter().filter(|(_, is_seen)| !is_seen.load(Ordering::Relaxed))
     }
 
     pub(super) fn observe(&self, batch: &mut Batch, progress: &Progress) {
@@ -90,30 +69,12 @@ impl InputWatch {
         }
         self.tally.observe(batch);
         if !self.tally.is_live() {
-            self.observe_names(batch);
+            self.observe_format(batch);
         }
     }
 
-    fn observe_names(&self, batch: &Batch) {
-        for (field, is_seen) in self.unseen() {
-            let name = field.name();
-            let is_found = (0..batch.rows.len()).any(|row| batch.has_value(row, *field, name));
-            is_seen.fetch_or(
-                is_found || batch.counts.prefiltered > 0 && has_key(batch.text.buf(), name),
-                Ordering::Relaxed,
-            );
-        }
+    fn observe_format(&self, batch: &Batch) {
         let seen = &mut *self.lock();
-        seen.has_records |= batch.counts.read > 0;
-        if self.unseen().next().is_some() {
-            let keys = batch
-                .pairs
-                .iter()
-                .map(|pair| batch.text.stored(pair.key))
-                .filter(|key| key.len() <= QUOTED_LEN);
-            let room = MAX_NAMES.saturating_sub(seen.names.len()).min(100);
-            seen.names.extend(keys.take(room).map(|key| clean(key, true).into_owned()));
-        }
         if batch.partition.identity == Identity::Container
             || batch.partition.origin.origin.container.is_some()
         {
@@ -167,6 +128,7 @@ impl InputWatch {
             ""
         };
         notes.extend(self.unknown_fields().into_iter().map(|hint| hint + caveat));
+        notes.extend(self.steps.other_warnings());
         if progress.untimed.get() > 0 {
             let records = count(progress.untimed.get(), "record");
             notes.push(format!(
@@ -214,26 +176,7 @@ impl InputWatch {
 
     /// A hint for each field that no record has.
     pub fn unknown_fields(&self) -> Vec<String> {
-        let seen = self.lock();
-        let hint = |(field, _): &(Field, AtomicBool)| {
-            let name = field.name();
-            let names = seen
-                .names
-                .iter()
-                .map(String::as_str)
-                .chain(KNOWN.iter().map(|known| known.name))
-                .chain([FILE]);
-            match near_miss(name, names.filter(|other| *other != name)) {
-                Some(near) => format!("no selected record has the field `{name}`; did you mean `{near}`?"),
-                None if name.starts_with("tool.") && field.known().is_none() => format!(
-                    "no selected record has the field `{name}`; calls have `tool.name` and `tool.duration`, and `exists(tool.error)` finds failed ones"
-                ),
-                None => format!(
-                    "no selected record has the field `{name}`; `mcpp logs --format json` shows the fields"
-                ),
-            }
-        };
-        self.unseen().filter(|_| seen.has_records).map(hint).collect()
+        self.steps.unknown_fields()
     }
 }
 
@@ -247,15 +190,6 @@ fn is_header(text: &[u8]) -> bool {
     b",;".iter().any(|sign| {
         let mut cells = line.split(|byte| byte == sign);
         cells.clone().count() >= 3 && cells.all(is_name)
-    })
-}
-
-/// Whether unparsed text has the last part of a name as a key.
-fn has_key(text: &[u8], name: &str) -> bool {
-    let key = name.rsplit('.').next().unwrap_or(name);
-    memmem::find_iter(text, key).any(|at| {
-        matches!(text.get(at + key.len()), Some(b'"' | b'\\' | b'='))
-            && !text[..at].last().is_some_and(u8::is_ascii_alphanumeric)
     })
 }
 

@@ -253,7 +253,7 @@ impl Lane {
         input.start(&mut self.batch, state.partition.clone(), text);
         self.describe_progress(state);
         let (batch, stages) = (&mut self.batch, &mut state.stages);
-        batch.is_tapped = self.shared.tap.is_watched();
+        batch.is_tapped = self.shared.tap.is_watched() || self.shared.step_watch.needs_all_records();
         if !batch.text.buf().is_empty() {
             stages.seq = stage_runner::decode(
                 &self.shared.stages,
@@ -352,6 +352,7 @@ impl Lane {
 
     /// Notes the times of the events that have passed the shared stages, and runs them through each branch.
     fn run_branches(&mut self, state: &mut PartitionState, input: BatchInput) {
+        self.shared.step_watch.observe(&self.batch);
         if let Some(watch) = &self.shared.input_watch {
             watch.observe(&mut self.batch, &self.shared.progress);
         }
@@ -411,6 +412,9 @@ impl Lane {
         };
         if branch.aggregator.is_none() {
             self.shared.tap.offer(&branch.name, batch);
+        }
+        if matches!(out.payload, BranchPayload::Sink { .. }) {
+            self.shared.step_watch.observe_output(batch);
         }
         match (&branch.sink, &mut out.payload) {
             (AnySink::Sink(sink), BranchPayload::Sink { chunk }) => {

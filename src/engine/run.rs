@@ -70,6 +70,7 @@ fn start(
     stop: &watch::Sender<bool>,
     context: Option<DownstreamContext>,
 ) -> Result<Supervisor<'_>, StartError> {
+    plan.watch.start();
     if options.dry_run {
         options.data_dir = None;
         let wrap = |b: Branch| Branch { sink: dry_run::wrap(&b.name, b.sink), ..b };
@@ -131,6 +132,7 @@ fn start(
         started: Instant::now(),
         tap: options.tap.clone(),
         input_watch: options.input_watch.clone(),
+        step_watch: plan.watch,
         is_downstream,
         stages: plan.stages,
         branches: plan.branches,
@@ -208,6 +210,7 @@ fn start(
         stop,
         steps,
         saved_at: Instant::now(),
+        warned_at: (!options.once).then(Instant::now),
         outcome: RunOutcome { branches, ..RunOutcome::default() },
         reported,
         sources,

@@ -171,6 +171,21 @@ pub struct RecordField {
     pub value: Cell,
 }
 
+/// A value that a step has removed from an event. The engine checks before a sink that no other field has it.
+#[derive(Clone, Debug)]
+pub struct RemovedValue {
+    /// The step's number in the pipeline's watch.
+    pub step: usize,
+    /// The event.
+    pub key: EventKey,
+    /// Its row at that step.
+    pub row: usize,
+    /// The field that had the value.
+    pub name: String,
+    /// The value, without escapes.
+    pub text: Vec<u8>,
+}
+
 /// The records of one partition, in order, over one buffer.
 #[derive(Clone, Debug)]
 pub struct Batch {
@@ -212,7 +227,7 @@ pub struct Batch {
     pub level_scales: LevelScales,
     /// Prefilter matches in the buffer.
     pub hits: PrefilterHits,
-    /// Whether `mcpp tap` is watching. Predicate pushdown is then off, so that every stage shows its whole output.
+    /// Whether `mcpp tap` or the watch on the steps needs every record at every stage. Predicate pushdown is then off.
     pub is_tapped: bool,
     /// Tool call coverage that this batch changed.
     pub calls: Vec<ToolCallCoverage>,
@@ -220,6 +235,8 @@ pub struct Batch {
     pub counts: BatchCounts,
     /// The lines inside the unwrapped rows.
     pub inner_lines: InnerLines,
+    /// The values that stages have removed from a sample of the rows.
+    pub removed: Vec<RemovedValue>,
     columns: Vec<(Field, Column)>,
     /// Maps a known field's number to its column index plus 1; 0 means no column.
     column_index: [u16; KNOWN.len()],
@@ -255,6 +272,7 @@ impl Batch {
             calls: Vec::new(),
             counts: BatchCounts::default(),
             inner_lines: InnerLines::default(),
+            removed: Vec::new(),
             columns: Vec::new(),
             column_index: [0; KNOWN.len()],
             spare: Vec::new(),
@@ -310,6 +328,7 @@ impl Batch {
         self.rows.clear();
         self.pairs.clear();
         self.inner_lines.clear();
+        self.removed.clear();
         self.patterns = PatternCache::default();
         for (_, column) in self.columns.drain(..) {
             if let Column::Sparse(mut cells) = column {
@@ -475,6 +494,14 @@ impl Batch {
     pub fn spread(&mut self, constant: &Constant) -> Vec<(u32, Cell)> {
         let cell = constant.as_value().to_cell(&mut self.text.side);
         (0..self.rows.len() as u32).map(|row| (row, cell)).collect()
+    }
+
+    /// Prepares a field's column, if it has one, for values that differ by row.
+    pub fn spread_column(&mut self, field: Field) {
+        if let Some(Column::All(constant)) = self.column(field) {
+            let cells = self.spread(&constant.clone());
+            self.set_column(field, Column::Sparse(cells));
+        }
     }
 
     /// Replaces a whole column.
@@ -763,7 +790,11 @@ impl Batch {
                 if let Cell::Json(object) = pair.value
                     && text.equals(pair.key, &name[..dot])
                 {
-                    return json::get_path(self.text.stored(object), &name[dot + 1..]);
+                    match json::get_path(self.text.stored(object), &name[dot + 1..]) {
+                        // A longer dotted key may have it.
+                        Value::Missing => break,
+                        found => return found,
+                    }
                 }
             }
         }

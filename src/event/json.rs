@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use super::key_path::{KeyPath, PathMatch};
 use super::value::Value;
 use crate::lexer::escape::unescape_into;
 pub use crate::lexer::json::*;
@@ -25,17 +26,15 @@ pub fn get_path<'a>(object: &'a [u8], path: &[u8]) -> Value<'a> {
     let mut exact = None;
     let mut deeper = Value::Missing;
     members(object, |m| {
-        let key = &*key_of(object, m);
-        if key == path {
-            exact = Some(m);
-        } else if m.kind == JsonType::Object
-            && path.len() > key.len()
-            && path.starts_with(key)
-            && path[key.len()] == b'.'
-        {
-            let found = get_path(&object[m.value.0..m.value.1], &path[key.len() + 1..]);
-            if found != Value::Missing {
-                deeper = found;
+        let value = &object[m.value.0..m.value.1];
+        match KeyPath::to_value(path).match_member(&key_of(object, m), value) {
+            PathMatch::Unrelated => {}
+            PathMatch::Covers { .. } => exact = Some(m),
+            PathMatch::Enters(rest) => {
+                let found = get_path(value, rest.text);
+                if found != Value::Missing {
+                    deeper = found;
+                }
             }
         }
     });

@@ -8,6 +8,7 @@ use super::{CompareOp, Comparison, Expr, ExprError, ExprNode, FieldRef, Literal,
 use crate::config::diagnostic::Severity;
 use crate::config::suggest;
 use crate::event::pod::pod_fields;
+use crate::event::schema::SchemaField;
 use crate::event::{Field, FieldType, Level, Schema};
 use crate::expr::field_refs::unknown_field_warning;
 
@@ -128,6 +129,14 @@ fn type_of(name: &FieldRef, schema: &Schema, problems: &mut Vec<ExprError>) -> O
         }
         return None;
     }
+    let is_parent = |parent: &SchemaField| {
+        parent.ty == FieldType::Json
+            && name.text.strip_prefix(parent.field.name()).is_some_and(|rest| rest.starts_with('.'))
+    };
+    if !is_window && !name.field.is_label() && schema.iter().any(is_parent) {
+        return None;
+    }
+
     let names = schema.names();
     let names = names.iter().map(String::as_str);
     let message = format!("no field `{}`", name.text);

@@ -54,10 +54,50 @@ impl Expr {
         eval_node(&self.root, batch, row, scratch)
     }
 
+    /// For a single comparison: whether both sides have values, of types that can be compared.
+    pub fn can_compare(&self, batch: &Batch, row: usize) -> bool {
+        let event = Event { batch, index: row };
+        let mut scratch = EvalScratch::default();
+        match &self.root {
+            ExprNode::Compare(compare) => {
+                plain(exported_value(compare, batch, row), &mut scratch.text)
+                    .is_some_and(|value| fits_literals(value, compare))
+                    || fits_literals(value_of(&compare.subject, batch, row), compare)
+            }
+            ExprNode::CompareTerm(compare) => eval_term(&compare.subject, event, &mut scratch)
+                .is_some_and(|value| fits_literals(value, compare)),
+            ExprNode::Relate(relation)
+                if relation.op.is_textual() || matches!(relation.op, CompareOp::In | CompareOp::NotIn) =>
+            {
+                eval_relation(relation, event, &mut scratch).is_some()
+            }
+            ExprNode::Relate(relation) => {
+                let (_, [left, right]) = scratch.split();
+                let sides =
+                    eval_term(&relation.left, event, left).zip(eval_term(&relation.right, event, right));
+                sides.is_some_and(|(left, right)| order_values(left, right).is_some())
+            }
+            _ => true,
+        }
+    }
+
     /// Like [`Expr::eval`], in three-valued logic: `None` if the result depends on a missing value.
     pub fn decide(&self, batch: &Batch, row: usize, scratch: &mut EvalScratch) -> Option<bool> {
         decide_node(&self.root, Event { batch, index: row }, scratch)
     }
+}
+
+fn fits_literals<S>(value: Value<'_>, compare: &Comparison<S>) -> bool {
+    if compare.op.is_textual() {
+        return matches!(value, Value::Text(_) | Value::Json(_));
+    }
+    compare.literals.iter().any(|literal| match (value, &literal.value) {
+        // A list or an object is compared as its JSON, which equals no word.
+        (Value::Json([bracket @ (b'[' | b'{'), ..]), LiteralValue::Text { text, .. }) => {
+            text.first().is_none_or(|first| first == bracket)
+        }
+        (value, literal) => order(value, literal).is_some(),
+    })
 }
 
 fn decide_node(node: &ExprNode, event: Event<'_>, scratch: &mut EvalScratch) -> Option<bool> {

@@ -31,15 +31,6 @@ impl FieldNames {
         }
     }
 
-    /// The names with `user` in place of `user.*`, for the stages that accept that.
-    pub fn without_wildcards(&self) -> FieldNames {
-        let parent = |name: &String| name.strip_suffix(".*").unwrap_or(name).to_owned();
-        match self {
-            FieldNames::One(name) => FieldNames::One(parent(name)),
-            FieldNames::Many(names) => FieldNames::Many(names.iter().map(parent).collect()),
-        }
-    }
-
     /// The location of a name in the file. `path` leads to the setting that contains the names.
     pub fn range(&self, settings: &Settings<'_>, path: &[&str], at: usize) -> Range<usize> {
         match self {
@@ -54,6 +45,22 @@ impl FieldNames {
     }
 }
 
+/// A name without the backticks that make it literal.
+pub fn without_backticks(name: &str) -> &str {
+    name.strip_prefix('`').and_then(|name| name.strip_suffix('`')).unwrap_or(name)
+}
+
+/// The parts of a name before its first wildcard. The result is empty if the name starts with one.
+pub fn before_wildcard(name: &str) -> &str {
+    let len: usize = name.split('.').take_while(|part| *part != "*").map(|part| part.len() + 1).sum();
+    &name[..len.saturating_sub(1)]
+}
+
+/// The warning about a name that resembles a known field. Only the data shows whether records have it.
+pub fn no_field(name: &str) -> String {
+    format!("no field `{name}`")
+}
+
 /// Characters that occur in conditions but not in field names.
 const CONDITION_CHARS: [char; 9] = ['<', '>', '=', '!', '(', ')', '*', ',', '`'];
 
@@ -66,6 +73,12 @@ pub fn check_field(name: &str, range: Range<usize>, input: &Schema, diags: &mut 
         let help = match name.trim_matches('`') {
             plain if !plain.contains(CONDITION_CHARS) => {
                 format!("write `{plain}`: names need no backticks here")
+            }
+            _ if name.contains("[*]") => {
+                format!("write `{}`: a path leads through lists", name.replace("[*]", ""))
+            }
+            _ if name.contains('*') => {
+                "write `*` only for a whole part, and only in `drop`, `keep` and `redact`".to_owned()
             }
             _ => "name one field; conditions go into a `filter` before this stage".to_owned(),
         };
@@ -99,6 +112,13 @@ pub fn check_field(name: &str, range: Range<usize>, input: &Schema, diags: &mut 
 
 /// Like [`check_field`], for a stage that moves, keeps or removes it. An export's name for a tool field can only be read.
 pub fn check_changed_field(name: &str, range: Range<usize>, input: &Schema, diags: &mut Diags) {
+    let is_below = |field: Field| {
+        field.known().is_none() && field.name().strip_prefix(name).is_some_and(|rest| rest.starts_with('.'))
+    };
+    if input.iter().any(|other| is_below(other.field)) {
+        return;
+    }
+
     match exported_field(name, input).filter(|_| input.get(Field::named(name)).is_none()) {
         Some(field) if input.open => {
             let help = Some(near_miss_help(name, field.name()));
@@ -112,10 +132,21 @@ pub fn check_changed_field(name: &str, range: Range<usize>, input: &Schema, diag
     }
 }
 
-/// Applies [`check_changed_field`] to the names that are a stage's whole setting.
+/// Applies [`check_changed_field`] to the names that are a stage's whole setting, which may have wildcards.
 pub fn check_changed_fields(names: &FieldNames, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) {
     for (at, name) in names.as_slice().iter().enumerate() {
-        check_changed_field(name, names.range(settings, &[], at), input, diags);
+        let range = names.range(settings, &[], at);
+        let parent = before_wildcard(without_backticks(name));
+        if name == "*" {
+            diags.error(
+                range,
+                "`*` is not a field name",
+                "not a name",
+                Some("write `keep: []` to remove all fields".into()),
+            );
+        } else if !name.starts_with("*.") && input.get(Field::named(name)).is_none() {
+            check_changed_field(parent, range, input, diags);
+        }
     }
 }
 
@@ -152,7 +183,7 @@ pub(crate) fn unknown_field_warning(name: &str, input: &Schema) -> Option<(Strin
     let near = KNOWN.iter().find(is_meant).map(|known| known.name.to_owned());
     let names = input.names();
     let near = near.or_else(|| near_miss(name, names.iter().map(String::as_str)).map(str::to_owned))?;
-    Some((format!("no field `{name}`"), near_miss_help(name, &near)))
+    Some((no_field(name), near_miss_help(name, &near)))
 }
 
 /// Reports every name that no event has.
@@ -165,26 +196,6 @@ pub fn check_fields(
 ) {
     for (at, name) in names.as_slice().iter().enumerate() {
         check_field(name, names.range(settings, path, at), input, diags);
-    }
-}
-
-/// Warns if `names` has `a` but not a computed `a.b`, which is a top-level field unless the record has an object `a`.
-pub fn check_computed_members(names: &[String], input: &Schema, settings: &Settings<'_>, diags: &mut Diags) {
-    let is_listed = |name: &str| names.iter().any(|listed| listed == name);
-    for member in input.iter().filter(|field| field.from == "set").map(|field| field.field.name()) {
-        let mut parents = member.match_indices('.').map(|(dot, _)| &member[..dot]);
-        if let Some(parent) = parents.find(|parent| is_listed(parent))
-            && !is_listed(member)
-        {
-            let message =
-                format!("`{parent}` includes `{member}` only in records that have an object `{parent}`");
-            diags.warning(
-                settings.range(),
-                message,
-                "may miss a computed field",
-                Some(format!("name `{member}` as well")),
-            );
-        }
     }
 }
 

@@ -476,6 +476,34 @@ pub fn merge(found: &mut Vec<SecretSpan>, secrets: &mut Vec<Vec<u8>>) -> Vec<(Ra
     merged
 }
 
+/// Whether a range is a value of its own, and no part of a word, a time or an escape.
+pub fn is_whole_word(text: &[u8], range: &Range<usize>) -> bool {
+    let before = &text[..range.start];
+    let value = &text[range.clone()];
+    let after = &text[range.end..];
+    let joins = |a: Option<&u8>, b: Option<&u8>| {
+        a.is_some_and(u8::is_ascii_alphanumeric) && b.is_some_and(u8::is_ascii_alphanumeric)
+    };
+    let is_in_time = value.len() <= "2026".len()
+        && value.iter().all(u8::is_ascii_digit)
+        && (matches!(before, [.., b'0'..=b'9', b':' | b'.' | b'-'])
+            || matches!(after, [b':' | b'.' | b'-', b'0'..=b'9', ..]));
+    // The next layer has the text without this escape.
+    let is_in_escape = value.len() <= 2 && matches!(before.last(), Some(b'%' | b'\\'));
+
+    let follows_escape = matches!(before, [.., b'\\', b'n' | b'r' | b't'] | [.., b'%', _, _]);
+
+    (follows_escape || !joins(before.last(), value.first()))
+        && !joins(value.last(), after.first())
+        && !is_in_time
+        && !is_in_escape
+}
+
+/// A value as CSV writes it between quotes, if that differs.
+pub fn with_doubled_quotes(value: &[u8]) -> Option<Vec<u8>> {
+    value.contains(&b'"').then(|| Vec::from_iter(value.split(|byte| *byte == b'"')).join(&b"\"\""[..]))
+}
+
 /// Overwrites stored bytes.
 pub fn overwrite(stored: &mut [u8], mask: Mask) {
     match mask {

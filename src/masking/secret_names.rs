@@ -319,6 +319,12 @@ pub fn kind_in_text(text: &[u8], range: &Range<usize>) -> Option<NameKind> {
     }
 }
 
+/// Whether a text has any part of a secret's name. It errs on the safe side.
+pub fn mentions_secret(text: &str) -> bool {
+    let text = text.to_ascii_lowercase();
+    LITERALS.iter().chain(&["key", "auth", "session"]).any(|part| text.contains(part))
+}
+
 /// Judges a name by itself.
 pub fn kind_of(name: &[u8]) -> Option<NameKind> {
     if name.len() > MAX_NAME_LEN {

@@ -34,6 +34,7 @@ use crate::net::web_config::WebConfig;
 use crate::output::delivery::{DeliverySettings, MIN_SPOOL_SIZE, SpoolChoice};
 use crate::output::{AnySink, renewed_sink};
 use crate::sorting::SharedSort as _;
+use crate::stages::watch::{StepList, StepWatch};
 use crate::stages::{self, Stage, filebeat_hints, when};
 
 /// Smallest `memory:`; a batch and an unfinished record must fit.
@@ -229,7 +230,12 @@ impl BuildContext {
                 .read(root, folder, &mut diags);
             examples::add(&shape, &kinds, &mut diags);
         }
-        let mut builder = PlanBuilder { diags: &mut diags, incomplete: shape.incomplete, inputs: Vec::new() };
+        let mut builder = PlanBuilder {
+            diags: &mut diags,
+            incomplete: shape.incomplete,
+            inputs: Vec::new(),
+            watch: StepWatch::default(),
+        };
         let mut plan = builder.assemble(&shape, stem);
         let mut web = shape.web.as_ref().map(|node| {
             let settings = shape.run.web.clone().unwrap_or_default();
@@ -261,6 +267,7 @@ impl BuildContext {
             false => pushdown::PushdownPlan::default(),
         };
         explain.fill(&plan, &builder.inputs, pushdown, &secrets);
+        plan.watch.locate(&files);
         let report = Report::new(files, diags, secrets);
         CheckedPipeline {
             plan: (!report.has_errors()).then_some(plan),
@@ -319,6 +326,7 @@ struct PlanBuilder<'a> {
     incomplete: bool,
     /// Schemas of the shared stages, then of each branch.
     inputs: Vec<StageInputs>,
+    watch: StepWatch,
 }
 
 impl PlanBuilder<'_> {
@@ -336,7 +344,14 @@ impl PlanBuilder<'_> {
             let upstream = late_of[at].and_then(|upstream| built.iter().find(|(at, ..)| *at == upstream));
             let schema = upstream.map_or(&schema, |(_, of, inputs)| &inputs.schemas[of.stages.len()]).clone();
             let mut chain = StageChain::new(schema);
-            chain.stages.extend(routes::build(&shape.sinks, &late_of, at, &chain.input, self.diags));
+            chain.stages.extend(routes::build(
+                &shape.sinks,
+                &late_of,
+                at,
+                &chain.input,
+                &mut self.watch,
+                self.diags,
+            ));
             let Some(mut branch) = self.branch(entry, chain, late_of[at].is_some()) else { continue };
             branch.late_of = late_of[at].map(|of| shape.sinks[of].name.clone());
             built.extend(self.inputs.pop().map(|inputs| (at, branch, inputs)));
@@ -352,7 +367,16 @@ impl PlanBuilder<'_> {
         aggregator_checks::check_addresses(&shape.sinks, &branches, run.api, self.diags);
         file_conflicts::check(&shape.sinks, &sources, &branches, self.diags);
         file_conflicts::skip_redirected_files(&mut sources, &branches);
-        Plan { name, sources, stages, branches, run, alerts: None, web: None }
+        Plan {
+            name,
+            sources,
+            stages,
+            branches,
+            run,
+            alerts: None,
+            web: None,
+            watch: std::mem::take(&mut self.watch),
+        }
     }
 
     /// Builds a sink with its own stages and pushes their schemas onto `inputs`.
@@ -565,7 +589,7 @@ impl PlanBuilder<'_> {
             } else {
                 self.build_component(entry, kind.build)
             };
-            let Some(stage) = stage else {
+            let Some(mut stage) = stage else {
                 allow_any_field(chain.output());
                 continue;
             };
@@ -591,6 +615,7 @@ impl PlanBuilder<'_> {
                 );
             }
             let schema = stage.check(chain.output(), &entry.settings(), self.diags);
+            stage.watch(&mut StepList::new(&mut self.watch, kind.name, chain.output(), &entry.settings()));
             let key = stage_key(path, kind.name, ordinals[entry.kind], &settings_text(entry));
             ordinals[entry.kind] += 1;
             chain.stages.push(PlannedStage { kind: kind.name, key, stage, schema });

@@ -7,6 +7,7 @@ use crate::config::pipeline_file::Component;
 use crate::event::Schema;
 use crate::expr::Expr;
 use crate::stages::filter::Filter;
+use crate::stages::watch::{StepList, StepWatch};
 use crate::stages::{Stage, when};
 
 const OTHERWISE: &str = "otherwise";
@@ -17,6 +18,7 @@ pub(super) fn build(
     late_of: &[Option<usize>],
     at: usize,
     input: &Schema,
+    watch: &mut StepWatch,
     diags: &mut Diags,
 ) -> Option<PlannedStage> {
     let sink = &sinks[at];
@@ -29,12 +31,13 @@ pub(super) fn build(
     if !takes_the_rest(sink) {
         let settings = sink.sink_option(when::KIND.name)?;
         let filter = Filter::from_settings(&settings, diags)?;
-        let stage = Stage::Map(Box::new(if sinks.iter().any(takes_the_rest) {
+        let mut stage = Stage::Map(Box::new(if sinks.iter().any(takes_the_rest) {
             filter.with_fallback()
         } else {
             filter
         }));
         let schema = stage.check(input, &settings, diags);
+        stage.watch(&mut StepList::new(watch, when::KIND.name, input, &settings));
         return Some(planned(when::KIND.name, &settings.node.to_json().to_string(), stage, schema));
     }
     let from_sources = sinks.iter().zip(late_of).filter(|(_, of)| of.is_none());

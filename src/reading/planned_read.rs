@@ -13,6 +13,7 @@ use crate::engine::{self, EngineOptions, StartError};
 use crate::input::ExportOptions;
 use crate::output::AnySink;
 use crate::plan::Plan;
+use crate::stages::watch::{StepWatch, remove_guesses};
 use crate::telemetry::Progress;
 
 /// Why logs were not read.
@@ -93,20 +94,38 @@ impl PlannedRead {
         self.context.has_deployments
     }
 
+    /// The warnings without the guesses about fields, which the read judges by its records.
+    pub fn certain_warnings(&self) -> Report {
+        let mut warnings = self.warnings.clone();
+        remove_guesses(&mut warnings, &self.context.question.fields);
+        warnings
+    }
+
     /// The settings for skipping text.
     pub fn seek_mut(&mut self) -> &mut Seek {
         &mut self.context.seek
     }
 
     /// Reads until the end of the [`Extent`], or until `stop` is set.
-    pub fn run(self, options: ReadOptions, stop: &watch::Sender<bool>) -> Result<ReadOutcome, StartError> {
+    pub fn run(
+        mut self,
+        options: ReadOptions,
+        stop: &watch::Sender<bool>,
+    ) -> Result<ReadOutcome, StartError> {
         let ReadContext { exports, mut question, unreachable_engines, downloads, seek, .. } = self.context;
         let temporary = downloads.iter().map(|download| download.dir().to_owned()).collect();
         let backlog_limit = seek.into_limit(self.plan.run.lanes, temporary, stop.subscribe());
         question.is_live = options.extent == Extent::Follow && options.explains_input;
         let fields = question.fields.clone();
         let is_watched = options.explains_input || question.check.is_some() || question.filter.is_some();
-        let watch = is_watched.then(|| Arc::new(InputWatch::new(question)));
+        if options.explains_input {
+            self.plan.watch.ask(&fields);
+        } else {
+            self.plan.watch = StepWatch::default();
+        }
+        // Without an end, the engine logs each warning when it is due.
+        let steps = if question.is_live { StepWatch::default() } else { self.plan.watch.collect() };
+        let watch = is_watched.then(|| Arc::new(InputWatch::new(question, steps)));
         let has_waiting_user = options.sink_errors == SinkErrors::End;
 
         let engine_options = EngineOptions {

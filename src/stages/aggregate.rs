@@ -18,6 +18,7 @@ use crate::event::{Batch, Field, FieldType, NO_TIME, Nanos, Presence, Row, RowFl
 use crate::expr::field_refs::{self, FieldNames};
 use crate::skipping::{PushdownHint, StageLiterals};
 use crate::sorting::SharedSort as _;
+use crate::stages::watch::{StepList, Steps};
 use std::sync::Arc;
 
 mod accumulator;
@@ -86,6 +87,7 @@ pub struct Aggregate {
     idle: Nanos,
     /// Decides which events to retain if late events go to another sink.
     bounds: LatenessBounds,
+    steps: Steps,
 }
 
 /// Returns the accumulators that the columns need. Columns may share one.
@@ -221,6 +223,7 @@ impl Reducer for Aggregate {
     type Delta = PartialAggregate;
 
     fn absorb(&self, delta: &mut PartialAggregate, batch: &Batch) {
+        self.steps.observe(batch);
         let mut key = String::new();
         let mut inputs = Vec::new();
         let bound = self.late.forwards().then(|| self.bounds.newest());
@@ -323,6 +326,17 @@ impl Aggregator for Aggregate {
             output.set(Field::named("late"), FieldType::Bool, Presence::Maybe, KIND.name);
         }
         output
+    }
+
+    fn watch(&mut self, list: &mut StepList<'_>) {
+        if let Some(by) = &self.names {
+            self.steps.add(list.fields(by, &["by"]));
+        }
+        for column in &self.columns {
+            if let Some(field) = &column.field {
+                self.steps.add(list.field(field, &["fields", &column.name]));
+            }
+        }
     }
 
     fn pushdown_hint(&self, _input: &Schema, _stage_literals: StageLiterals<'_>) -> PushdownHint {

@@ -10,6 +10,7 @@ use std::collections::HashSet;
 
 use serde_json::value::RawValue;
 
+use super::watch::StepList;
 use crate::config::{Diags, Settings};
 use crate::event::reducer::{AnyAggregate, DynReducer, OWN_STATE, Reducer};
 use crate::event::{FieldDemand, Nanos, Schema};
@@ -45,6 +46,9 @@ pub trait Aggregator: Reducer {
 
     /// Returns the schema of the emitted events. Reports errors to `diags` and never fails.
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema;
+
+    /// See [`Map::watch`](super::Map::watch).
+    fn watch(&mut self, _list: &mut StepList<'_>) {}
 
     /// The fields that it reads.
     fn demand(&self) -> FieldDemand {
@@ -121,6 +125,9 @@ pub fn parse_saved(saved: &RawValue) -> serde_json::Value {
 pub trait DynAggregator: DynReducer {
     /// See [`Aggregator::check`].
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema;
+
+    /// See [`Map::watch`](super::Map::watch).
+    fn watch(&mut self, list: &mut StepList<'_>);
     /// See [`Aggregator::demand`].
     fn demand(&self) -> FieldDemand;
     /// See [`Aggregator::emits_metrics`].
@@ -154,6 +161,9 @@ pub trait DynAggregator: DynReducer {
 impl<F: Aggregator> DynAggregator for F {
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
         Aggregator::check(self, input, settings, diags)
+    }
+    fn watch(&mut self, list: &mut StepList<'_>) {
+        Aggregator::watch(self, list);
     }
     fn demand(&self) -> FieldDemand {
         Aggregator::demand(self)

@@ -8,8 +8,9 @@ use crate::config::units::Interval;
 use crate::config::{Diags, Settings};
 use crate::event::{DropReason, Field, nanos};
 use crate::expr::field_refs::FieldNames;
-use crate::stages::fields::key_limit::{KeyLimit, default_keys, default_records};
 use crate::stages::fields::keyed_state::Retention;
+use crate::stages::key_limit::{KeyLimit, default_keys, default_records};
+use crate::stages::watch::Steps;
 
 use super::{Stage, StageKind};
 
@@ -59,6 +60,7 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
         reason: DropReason::Duplicate,
         retention: Retention { time: nanos(config.within.0).max(1), records: config.records.max(1) },
         max_keys: config.max_keys.max(1),
+        steps: Steps::default(),
     })))
 }
 

@@ -4,11 +4,12 @@
 //! * A row keeps the values that its id is derived from, so this stage never changes an id.
 
 use crate::config::{Diags, Settings};
-use crate::event::field::RECORD_PREFIX;
 use crate::event::{Batch, Cell, Field, FieldDemand, NO_TIME, RowFlags, Schema};
 use crate::expr::field_refs::{self, FieldNames};
-use crate::stages::fields::line_watch::LineWatch;
-use crate::stages::fields::{labels, record_fields};
+use crate::expr::json_edit::JsonEdit;
+use crate::stages::fields::field_path::{BoundPath, FieldPath};
+use crate::stages::fields::labels;
+use crate::stages::watch::{LeftoverWatch, StepList, Steps};
 
 use super::{Map, Stage, StageKind};
 
@@ -20,8 +21,8 @@ pub const KIND: StageKind = StageKind {
     build,
 };
 
-/// Removes fields, for example `drop: [request_id, user.email]`. A dotted name also matches a nested field.
-/// `user.*` stands for the record's top-level keys that begin with `user.`, and for its object `user`.
+/// Removes fields, for example `drop: [request_id, user.email]`. A name is a [path](../concepts/fields.md): it covers
+/// everything below it, and `*` stands for any one part.
 /// `message` cannot be removed, and some sinks always write a time. A key that `parse` has read as the time or level is
 /// already absent from the output; to remove its value, name `timestamp` or `level`.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
@@ -30,7 +31,7 @@ pub struct DropSettings(FieldNames);
 fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
     let DropSettings(names) = settings.read(diags)?;
     for (at, name) in names.as_slice().iter().enumerate() {
-        if let Some(reason) = protection_reason(name) {
+        if let Some(reason) = protection_reason(field_refs::without_backticks(name)) {
             let range = names.range(settings, &[], at);
             diags.error(range, format!("`{name}` cannot be dropped: {reason}"), "protected field", None);
         } else if name == "msg" {
@@ -43,8 +44,8 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
             );
         }
     }
-    let fields = names.as_slice().iter().map(|name| (Field::named(name), name.clone())).collect();
-    Some(Stage::Map(Box::new(Drop { names, fields, watch: LineWatch::new(KIND.name) })))
+    let paths = names.as_slice().iter().map(|name| FieldPath::with_wildcards(name)).collect();
+    Some(Stage::Map(Box::new(Drop { names, paths, steps: Steps::default(), leftovers: Vec::new() })))
 }
 
 /// Returns the reason why a field cannot be removed or renamed, if any.
@@ -59,54 +60,72 @@ pub(super) fn protection_reason(name: &str) -> Option<&'static str> {
 
 struct Drop {
     names: FieldNames,
-    fields: Vec<(Field, String)>,
-    watch: LineWatch,
+    paths: Vec<FieldPath>,
+    steps: Steps,
+    /// One for each path, once the stage is watched.
+    leftovers: Vec<LeftoverWatch>,
 }
 
 impl Map for Drop {
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
-        field_refs::check_changed_fields(&self.names.without_wildcards(), input, settings, diags);
-        field_refs::check_computed_members(self.names.as_slice(), input, settings, diags);
+        field_refs::check_changed_fields(&self.names, input, settings, diags);
         let mut output = input.clone();
-        for (field, _) in &self.fields {
-            output.remove(*field, KIND.name);
-            if *field == Field::STREAM {
+        for path in &self.paths {
+            output.remove(path.field, KIND.name);
+            if path.field == Field::STREAM {
                 output.lost_by_joining = Some(KIND.name);
             }
         }
         output
     }
 
+    fn watch(&mut self, list: &mut StepList<'_>) {
+        self.steps = list.selection(&self.paths, &self.names);
+        for at in 0..self.paths.len() {
+            self.leftovers.push(list.leftovers(self.names.range(list.settings, &[], at)));
+        }
+    }
+
     fn prune(&mut self, demand: &mut FieldDemand) {
-        self.fields.iter().for_each(|(field, _)| demand.remove(*field));
+        self.paths.iter().for_each(|path| demand.remove(path.field));
     }
 
     fn apply(&self, batch: &mut Batch) {
-        for (field, _) in &self.fields {
-            clear(batch, *field);
-        }
-        batch.forget_consumed(|member| self.fields.iter().any(|(_, name)| **name == *member));
-        for row in 0..batch.rows.len() {
-            if !batch.rows[row].alive() {
-                continue;
+        self.steps.observe(batch);
+        for (at, path) in self.paths.iter().enumerate() {
+            if path.has_wildcards() {
+                labels::remove(batch, path);
             }
-            for (field, name) in &self.fields {
-                // `parse` has moved a record field such as `target` to the logger.
-                let is_logger = field.alias_target() == Some(Field::LOGGER)
-                    && record_fields::find(batch, row, name).is_none()
-                    && batch.has_raw_key(&batch.rows[row], name.strip_prefix(RECORD_PREFIX).unwrap_or(name));
-                if is_logger {
-                    batch.set(row, Field::LOGGER, Cell::Missing);
-                } else if let Some(prefix) = record_fields::wildcard_prefix(name) {
-                    record_fields::retain(batch, row, |batch, pair| {
-                        !record_fields::is_below(batch, pair, prefix)
-                    });
-                } else if batch.rows[row].fields_len > 0 {
-                    self.watch.observe(batch, row, name);
-                    record_fields::remove(batch, row, name);
+            let bound = path.bind(batch);
+            for row in 0..batch.rows.len() {
+                if batch.rows[row].alive() {
+                    remove_covered(batch, row, &bound, self.leftovers.get(at));
                 }
             }
+            clear(batch, path.field);
         }
+        batch.forget_consumed(|member| self.paths.iter().any(|path| path.name == member));
+    }
+}
+
+/// Removes what a path covers, except the assigned value of its own field.
+fn remove_covered(batch: &mut Batch, row: usize, bound: &BoundPath, leftovers: Option<&LeftoverWatch>) {
+    let found = bound.resolve(batch, row);
+    let alias_target = bound.path.field.alias_target();
+    if !found.covers_any() && alias_target.is_none() || bound.has_namesake(batch, row, &found) {
+        return;
+    }
+
+    if let Some(leftovers) = leftovers {
+        leftovers.note_path(batch, row, bound, Cell::Missing);
+    }
+    if found.covers_any() {
+        bound.edit(batch, row, found.path, JsonEdit::Remove);
+    } else if alias_target == Some(Field::LOGGER)
+        && batch.has_raw_key(&batch.rows[row], bound.path.own_name())
+    {
+        // `parse` has moved a record field such as `target` to the logger.
+        batch.set(row, Field::LOGGER, Cell::Missing);
     }
 }
 
@@ -128,7 +147,7 @@ pub(super) fn clear(batch: &mut Batch, field: Field) {
         }
         _ => {
             batch.remove_column(field);
-            labels::remove(batch, field);
+            labels::remove(batch, &FieldPath::literal(field));
         }
     }
 }

@@ -15,6 +15,7 @@ use crate::event::pod::{
     ANNOTATION_PREFIX, CONTAINER_LABEL, NAMESPACE_LABEL, NODE_LABEL, OWNER_LABEL, POD_LABEL, UID_LABEL,
 };
 use crate::event::{Batch, Cell, Column, Constant, Field, FieldType, Presence, Schema, Value, time};
+use crate::stages::watch::StepList;
 
 use super::fields::field_writer::FieldWriter;
 use super::{Map, Stage, StageKind, dedot};
@@ -253,6 +254,12 @@ impl Map for Enrich {
             }
         }
         output
+    }
+
+    fn watch(&mut self, list: &mut StepList<'_>) {
+        if let Some(table) = &mut self.table {
+            table.watch(list);
+        }
     }
 
     fn pushdown_hint(&self, _input: &Schema, _stage_literals: StageLiterals<'_>) -> PushdownHint {

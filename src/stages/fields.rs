@@ -1,11 +1,9 @@
 //! Field handling that several stages share: names, lookup, removal and state keyed by field values.
 
 pub mod export_keys;
+pub mod field_path;
 pub mod field_writer;
 pub mod key_aliases;
-pub mod key_limit;
 pub mod keyed_state;
 pub mod labels;
-pub mod line_watch;
-pub mod miss_watch;
 pub mod record_fields;

@@ -21,6 +21,7 @@ use crate::event::{Batch, Cell, DropReason, Field, FieldDemand, Level, RowFlags,
 use crate::expr::{EvalScratch, Expr, Upstream, report};
 use crate::lexer::literals;
 use crate::skipping::{PushdownHint, Requirement, SearchTerms, StageLiterals};
+use crate::stages::watch::{StepList, Steps};
 use context::ContextFilter;
 
 /// `filter`
@@ -90,6 +91,7 @@ pub struct Filter {
     path: &'static [&'static str],
     /// Another sink takes the events that do not match.
     has_fallback: bool,
+    steps: Steps,
 }
 
 fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
@@ -372,11 +374,21 @@ impl Map for Filter {
         output
     }
 
+    fn watch(&mut self, list: &mut StepList<'_>) {
+        if let Some(condition) = &self.condition {
+            self.steps.add(list.condition(condition, self.path));
+        }
+        if let Some(also) = &self.also {
+            self.steps.add(list.condition(also, ALSO));
+        }
+    }
+
     fn prune(&mut self, demand: &mut FieldDemand) {
         self.condition.iter().chain(&self.also).for_each(|condition| condition.add_demand(demand));
     }
 
     fn apply(&self, batch: &mut Batch) {
+        self.steps.observe(batch);
         let mut scratch = FilterScratch::default();
         for row in 0..batch.rows.len() {
             if batch.rows[row].alive() && !self.keeps(batch, row, &mut scratch) {

@@ -1,14 +1,20 @@
 //! `keep`: removes all fields except the listed ones.
 //!
 //! * `timestamp`, `message` and `stream` are always kept.
-//! * A dotted name that refers to a nested field keeps only that member, under the dotted name.
+//! * A dotted name that refers to a nested field keeps only that member, under the dotted name. With a wildcard or through
+//!   a list, the members stay in their objects.
 
 use crate::config::{Diags, Settings};
-use crate::event::{Batch, Column, Field, FieldDemand, FieldType, Presence, RecordField, Schema};
+use crate::event::key_path::KeyPath;
+use crate::event::{
+    Batch, Cell, Column, Field, FieldDemand, FieldType, Presence, RecordField, Schema, Value,
+};
 use crate::expr::field_refs::{self, FieldNames};
+use crate::expr::json_edit::{any_covers, json_of, write_only};
+use crate::stages::fields::field_path::{BoundPath, FieldPath, store};
 use crate::stages::fields::labels;
-use crate::stages::fields::line_watch::LineWatch;
-use crate::stages::fields::record_fields::{self, RecordFieldRef};
+use crate::stages::fields::record_fields;
+use crate::stages::watch::{LeftoverWatch, StepList, Steps};
 
 use super::drop::clear;
 use super::{Map, Stage, StageKind};
@@ -22,17 +28,17 @@ pub const KIND: StageKind = StageKind {
 };
 
 /// Keeps only the named fields, for example `keep: [level, deployment, tool.name]`. `timestamp`, `message` and `stream`
-/// are always kept; `drop` removes the first and the last. `user.*` has the same meaning as in `drop`.
+/// are always kept; `drop` removes the first and the last. A name is a [path](../concepts/fields.md), as in `drop`.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 pub struct KeepSettings(FieldNames);
 
 fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
     let KeepSettings(names) = settings.read(diags)?;
-    let parents = names.without_wildcards();
-    let named = parents.as_slice().iter().map(|name| Field::named(name));
+    let paths = Vec::from_iter(names.as_slice().iter().map(|name| FieldPath::with_wildcards(name)));
+    let named = paths.iter().map(|path| Field::named(path.name.strip_suffix(".*").unwrap_or(path.name)));
     // An alias such as `severity` also keeps the field that it is parsed into.
     let fields = named.flat_map(|field| std::iter::once(field).chain(field.alias_target())).collect();
-    Some(Stage::Map(Box::new(Keep { names, fields, watch: LineWatch::new(KIND.name) })))
+    Some(Stage::Map(Box::new(Keep { names, paths, fields, steps: Steps::default(), leftovers: None })))
 }
 
 const ALWAYS: [Field; 6] =
@@ -40,8 +46,11 @@ const ALWAYS: [Field; 6] =
 
 struct Keep {
     names: FieldNames,
+    paths: Vec<FieldPath>,
+    /// The fields that are kept whole.
     fields: Vec<Field>,
-    watch: LineWatch,
+    steps: Steps,
+    leftovers: Option<LeftoverWatch>,
 }
 
 impl Keep {
@@ -52,8 +61,7 @@ impl Keep {
 
 impl Map for Keep {
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
-        field_refs::check_changed_fields(&self.names.without_wildcards(), input, settings, diags);
-        field_refs::check_computed_members(self.names.as_slice(), input, settings, diags);
+        field_refs::check_changed_fields(&self.names, input, settings, diags);
         let mut output = Schema::default();
         output.unnested = input.unnested;
         output.redacted = input.redacted;
@@ -67,11 +75,18 @@ impl Map for Keep {
             output.copy_labels(input);
         }
         input.required().iter().filter(|field| self.keeps(**field)).for_each(|field| output.require(*field));
-        for field in input.iter().filter(|f| self.keeps(f.field)) {
-            output.set(field.field, field.ty, field.presence, &field.from);
+        for field in input.iter() {
+            let is_covered = |path: &FieldPath| path.as_written().covers(field.field.name().as_bytes());
+            if self.keeps(field.field) {
+                output.set(field.field, field.ty, field.presence, &field.from);
+            } else if field.field.known().is_none() && self.paths.iter().any(is_covered) {
+                output.set(field.field, field.ty, Presence::Maybe, &field.from);
+            }
         }
         for &field in &self.fields {
-            if output.get(field).is_none() {
+            if field.name().contains('*') {
+                output.open = true;
+            } else if output.get(field).is_none() {
                 let ty = field.known().map_or(FieldType::Json, |known| known.ty);
                 output.set(field, ty, Presence::Maybe, "keep");
             }
@@ -79,11 +94,19 @@ impl Map for Keep {
         output
     }
 
+    fn watch(&mut self, list: &mut StepList<'_>) {
+        self.steps = list.selection(&self.paths, &self.names);
+        self.leftovers = Some(list.leftovers(list.settings.range()));
+    }
+
     fn prune(&mut self, demand: &mut FieldDemand) {
-        *demand = FieldDemand::only(self.fields.iter().copied());
+        let has_any_root = self.paths.iter().any(|path| path.own_name().starts_with('*'));
+        *demand =
+            if has_any_root { FieldDemand::all() } else { FieldDemand::only(self.fields.iter().copied()) };
     }
 
     fn apply(&self, batch: &mut Batch) {
+        self.steps.observe(batch);
         for field in self.fields.iter().filter(|field| field.is_label()) {
             // An individually kept label becomes a regular field.
             if !batch.columns().iter().any(|(name, _)| name == field) {
@@ -93,19 +116,40 @@ impl Map for Keep {
                 }
             }
         }
-        let columns: Vec<Field> = batch.columns().iter().map(|(field, _)| *field).collect();
+
+        let bound = Vec::from_iter(self.paths.iter().map(|path| path.bind(batch)));
+        let is_partial = |field: &Field| bound.iter().any(|path| path.columns.contains(field));
+        let columns = Vec::from_iter(
+            batch.columns().iter().map(|(field, _)| *field).filter(|field| !self.keeps(*field)),
+        );
+        let partial = Vec::from_iter(columns.iter().copied().filter(is_partial));
+        let mut kept = KeptParts::default();
+        for row in 0..batch.rows.len() {
+            if batch.rows[row].alive() && (batch.rows[row].fields_len > 0 || !partial.is_empty()) {
+                if let Some(leftovers) = &self.leftovers {
+                    leftovers.note_all_except(batch, row, &self.paths);
+                }
+                kept.find(batch, row, &bound);
+                kept.remove_others(batch, row, &partial);
+            }
+        }
+
         for field in columns {
-            if !self.keeps(field) {
+            if !partial.contains(&field) {
                 batch.remove_column(field);
             }
         }
-        batch.forget_consumed(|member| self.names.as_slice().iter().all(|name| name != member));
+        batch.forget_consumed(|member| self.paths.iter().all(|path| path.name != member));
         if !self.keeps(Field::LEVEL) {
             clear(batch, Field::LEVEL);
         }
         batch.change_origins(|origin| {
             if !self.keeps(Field::LABELS) {
-                origin.labels.clear();
+                let wildcards =
+                    self.paths.iter().filter(|path| path.has_wildcards()).filter_map(labels::path_of);
+                origin
+                    .labels
+                    .retain(|(label, _)| wildcards.clone().any(|path| path.covers(label.as_bytes())));
             }
             for (field, value) in [
                 (Field::DEPLOYMENT, &mut origin.deployment),
@@ -117,49 +161,95 @@ impl Map for Keep {
                 }
             }
         });
-        for row in 0..batch.rows.len() {
-            if batch.rows[row].fields_len > 0 && batch.rows[row].alive() {
-                self.retain_record_fields(batch, row);
-            }
-        }
     }
 }
 
-impl Keep {
-    fn retain_record_fields(&self, batch: &mut Batch, row: usize) {
-        let names = self.names.as_slice();
-        let mut inside = Vec::new();
-        for name in names.iter().filter(|name| name.contains('.')) {
-            match record_fields::find(batch, row, name) {
-                Some(RecordFieldRef::Nested(_, value)) => {
-                    inside.push((batch.text.push(name.as_bytes()), value))
-                }
-                // The record has the field under its exported name.
-                Some(RecordFieldRef::Pair(pair)) if !record_fields::has_key(batch, pair, name) => {
-                    inside.push((batch.pairs[pair].key, batch.pairs[pair].value));
-                }
-                _ => {}
+/// What the names keep of one event. The buffers serve all rows of a batch.
+#[derive(Default)]
+struct KeptParts {
+    /// The paths whose values stay in their places.
+    paths: Vec<KeyPath<'static>>,
+    /// The members of objects that become dotted keys.
+    lifted: Vec<RecordField>,
+    inner: Vec<KeyPath<'static>>,
+    buffer: Vec<u8>,
+}
+
+/// How much of a value is kept.
+enum Kept {
+    Nothing,
+    /// The part is in [`KeptParts::buffer`].
+    Part,
+    Whole,
+}
+
+impl KeptParts {
+    fn find(&mut self, batch: &mut Batch, row: usize, names: &[BoundPath]) {
+        self.paths.clear();
+        for name in names {
+            let found = name.resolve(batch, row);
+            if !found.covers_any() {
+                continue;
             }
+
+            let is_key = |pair: &RecordField| batch.text.view().equals(pair.key, found.path.text);
+            let is_parent = |other: &BoundPath| {
+                other.path.name != name.path.name && other.path.in_record().covers(found.path.text)
+            };
+            let is_member = found.has_exact
+                && !found.has_listed
+                && found.path.text.contains(&b'.')
+                && !batch.record_fields(&batch.rows[row]).iter().any(is_key)
+                && !names.iter().any(is_parent);
+            if !is_member || name.path.has_wildcards() {
+                self.paths.push(found.path);
+                continue;
+            }
+
+            self.buffer.clear();
+            let cell = name.exact_value(batch, row, found.path).to_cell(&mut self.buffer);
+            let value = store(batch, cell, &self.buffer);
+            self.lifted.push(RecordField { key: batch.text.push(name.path.name.as_bytes()), value });
         }
-        let is_listed = |batch: &Batch, pair| {
-            names.iter().any(|name| match record_fields::wildcard_prefix(name) {
-                Some(prefix) => record_fields::is_below(batch, pair, prefix),
-                None => record_fields::has_key(batch, pair, name),
-            })
-        };
-        if self.watch.applies(batch, row)
-            && let Some(pair) = record_fields::range(batch, row).find(|pair| !is_listed(batch, *pair))
-        {
-            self.watch.observe(
-                batch,
-                row,
-                &String::from_utf8_lossy(batch.text.stored(batch.pairs[pair].key)),
-            );
+    }
+
+    /// Removes the rest of the record, and of these columns.
+    fn remove_others(&mut self, batch: &mut Batch, row: usize, columns: &[Field]) {
+        record_fields::retain(batch, row, |batch, pair| {
+            let RecordField { key, value } = batch.pairs[pair];
+            if !self.paths.iter().any(|path| path.may_match(batch.text.stored(key))) {
+                return false;
+            }
+            match self.judge(batch.text.plain(key, &mut Vec::new()), batch.cell_value(value)) {
+                Kept::Nothing => return false,
+                Kept::Part => batch.pairs[pair].value = Cell::Json(batch.text.push(&self.buffer)),
+                Kept::Whole => {}
+            }
+            true
+        });
+        for pair in self.lifted.drain(..) {
+            record_fields::push(batch, row, pair);
         }
-        record_fields::retain(batch, row, is_listed);
-        for (key, value) in inside {
-            record_fields::push(batch, row, RecordField { key, value });
+
+        for field in columns {
+            let cell = match self.judge(field.name().as_bytes(), batch.assigned_value(row, *field)) {
+                Kept::Nothing => Cell::Missing,
+                Kept::Part => Cell::Json(batch.text.push(&self.buffer)),
+                Kept::Whole => continue,
+            };
+            batch.spread_column(*field);
+            batch.set(row, *field, cell);
         }
+    }
+
+    fn judge(&mut self, key: &[u8], value: Value<'_>) -> Kept {
+        if any_covers(&self.paths, key, json_of(value), &mut self.inner) {
+            return Kept::Whole;
+        }
+
+        self.buffer.clear();
+        let has_part = !self.inner.is_empty() && write_only(json_of(value), &self.inner, &mut self.buffer);
+        if has_part { Kept::Part } else { Kept::Nothing }
     }
 }
 

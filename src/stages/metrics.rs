@@ -27,6 +27,7 @@ use crate::metrics::catalog::{MetricInfo, lookup};
 use crate::metrics::{CustomMetric, MetricFamily, MetricLabel, MetricValue, MetricsSnapshot, Series};
 use crate::skipping::{PushdownHint, StageLiterals};
 use crate::sorting::IntoMap as _;
+use crate::stages::watch::{StepList, Steps};
 use crate::text::json_yaml::object;
 
 mod definition;
@@ -66,6 +67,7 @@ pub struct Metrics {
     tools: bool,
     labels: DeploymentLabels,
     custom: Vec<MeterSettings>,
+    steps: Steps,
     /// Maximum number of series per metric.
     max_series: usize,
     /// How long an idle deployment's series are kept.
@@ -236,6 +238,7 @@ pub fn saved_tools(saved: &RawValue, is_wanted: impl Fn(&str) -> bool) -> Option
         tools: true,
         labels: DeploymentLabels::default(),
         custom: Vec::new(),
+        steps: Steps::default(),
         max_series: usize::MAX,
         idle: Nanos::MAX,
         every: Nanos::MAX,
@@ -264,6 +267,7 @@ impl Reducer for Metrics {
     type Delta = SeriesCounts;
 
     fn absorb(&self, delta: &mut SeriesCounts, batch: &Batch) {
+        self.steps.observe(batch);
         self.ensure_tables(delta);
         for (at, group) in self.groups.iter().enumerate() {
             delta.rejected[at] += group.absorb(&mut delta.tables[at], batch);
@@ -318,6 +322,12 @@ impl Aggregator for Metrics {
         }
         output.open = true;
         output
+    }
+
+    fn watch(&mut self, list: &mut StepList<'_>) {
+        for (at, meter) in self.custom.iter().enumerate() {
+            self.steps.add(meter.watch(at, list));
+        }
     }
 
     fn demand(&self) -> FieldDemand {

@@ -46,10 +46,12 @@ use crate::config::{Diags, Settings};
 use crate::event::envelope::EnvelopeFields;
 use crate::event::time_resolution::{DefaultZone, ZoneState, ZoneUse, resolve};
 use crate::event::{
-    Batch, Field, FlushReason, Level, Levels, NO_TIME, Nanos, Presence, RowFlags, Schema, Wrapping,
+    Batch, Field, FlushReason, Level, Levels, NO_TIME, Nanos, Presence, Row, RowFlags, Schema, Wrapping,
 };
 use crate::lexer::date_order::DateOrders;
+use crate::masking::secret_names::mentions_secret;
 use crate::skipping::RequiredLiterals;
+use crate::stages::watch::{StepList, Steps};
 use custom_pattern::{PatternError, PatternRule};
 use formats::pairs::PairSyntax;
 use multiline::{MultilineBatch, MultilineScratch};
@@ -96,6 +98,8 @@ pub struct Parse {
     unwrap: Option<EnvelopeFields>,
     /// See [`Scan::serve_reader`].
     serves_reader: bool,
+    /// Whether the format matches any record.
+    matches: Steps,
 }
 
 impl Default for Parse {
@@ -115,6 +119,7 @@ impl Default for Parse {
             reparse: OnceLock::new(),
             unwrap: None,
             serves_reader: false,
+            matches: Steps::default(),
         }
     }
 }
@@ -285,6 +290,22 @@ impl Parse {
         }
     }
 
+    fn watch_format(&mut self, list: &mut StepList<'_>) {
+        let key = ["grok", "regex", "pattern", "csv", "pairs"]
+            .into_iter()
+            .find(|key| list.settings.node.get(key).is_some())
+            .unwrap_or("format");
+        // Nothing in a line marks the place that the settings call a password.
+        if mentions_secret(&list.settings.node.to_json().to_string()) {
+            list.hide_values();
+        }
+        self.matches = list.effect(
+            &[key],
+            format!("no text so far matches its `{key}`"),
+            "correct it, and try it with `mcpp test`",
+        );
+    }
+
     fn with_batch(
         &self,
         state: &mut ParseState,
@@ -324,6 +345,10 @@ impl Parse {
         }
         restore_envelopes(batch, first);
         batch.level_scales = state.level_scales();
+
+        let is_parsed = |row: &Row| row.flags.has(RowFlags::PARSED);
+        self.matches
+            .report(batch, Field::RAW, |_| batch.counts.prefiltered > 0 || batch.rows.iter().any(is_parsed));
     }
 }
 
@@ -423,13 +448,24 @@ impl Scan for Parse {
         schema
     }
 
+    fn watch(&mut self, list: &mut StepList<'_>) {
+        // Any log may be plain text.
+        if !matches!(self.format, ParseFormat::Auto | ParseFormat::Text) {
+            self.watch_format(list);
+        }
+    }
+
     fn new_state(&self) -> ParseState {
         ParseState::default()
     }
 
     fn apply(&self, state: &mut ParseState, batch: &mut Batch, now: Nanos) {
         if self.reparse.get().is_some() {
-            return self.with_batch(state, batch, now, |work| work.reparse());
+            let unparsed = batch.counts.unparsed;
+            self.with_batch(state, batch, now, |work| work.reparse());
+            return self
+                .matches
+                .report(batch, Field::RAW, |tried| batch.counts.unparsed - unparsed < tried as u64);
         }
         for row in batch.rows_in_envelopes(0) {
             batch.rows[row].fields_len = 0;

@@ -17,19 +17,21 @@ use ring::hmac;
 
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, Cell, Field, FieldType, RecordField, Schema, Span, json};
-use crate::masking::mask::{self, SecretSpan, UnescapedLayers};
+use crate::masking::mask::{self, SecretSpan, UnescapedLayers, is_whole_word};
 use crate::masking::private_keys;
 use crate::masking::secret_names::{self, NameKind};
 use crate::masking::secret_patterns::{CustomPattern, SecretPatterns};
 use crate::masking::secret_values::is_secret_value;
 use crate::skipping::Requirement;
+use crate::stages::fields::field_path::FieldPath;
+use crate::stages::watch::StepList;
 
 use super::{Map, Stage, StageKind};
 
 mod chosen_values;
 mod open_keys;
 
-use chosen_values::{BatchValues, ChosenValues, Replacement, is_whole_word};
+use chosen_values::{BatchValues, ChosenValues, Replacement};
 use open_keys::{MAX_KEY_RECORDS, OpenKeys};
 
 /// A record with more keys gets a full search, which costs less than finding the key at each hit.
@@ -108,18 +110,18 @@ fn read_replacement(
 /// Reports the fields that are no text of the event itself.
 fn check_fields(names: &[String], settings: &Settings<'_>, diags: &mut Diags) {
     for (at, name) in names.iter().enumerate() {
-        if name.contains('*') {
-            let help =
-                "name the whole path, or put the last key into `names` to mask it at any depth".to_owned();
+        if name.split('.').any(|part| part.contains('*') && part != "*") {
+            let help = "write `*` for a whole part, as in `headers.*`; a list needs none, as in `items.sku`"
+                .to_owned();
             diags.error(
                 settings.range_at(&["fields", &at.to_string()]),
-                "`fields` takes no wildcard",
+                "a wildcard cannot stand for a part of a key",
                 "this field",
                 Some(help),
             );
         }
 
-        let field = Field::named(name);
+        let field = FieldPath::new(name).field;
         let is_of_source = field.is_label()
             || matches!(
                 field,
@@ -232,6 +234,13 @@ impl Map for Redact {
         let mut schema = input.clone();
         schema.redacted = true;
         schema
+    }
+
+    fn watch(&mut self, list: &mut StepList<'_>) {
+        list.hide_values();
+        if let Some(chosen) = &mut self.chosen {
+            chosen.watch(list);
+        }
     }
 
     fn redacts(&self) -> bool {
@@ -453,6 +462,11 @@ impl Redactor<'_> {
             &mut self.layers,
             &mut self.found,
         );
+        if pairs.len() <= MAX_SCANNED_KEYS {
+            for found in &mut self.found {
+                end_with_pair(found, span, pairs, batch.rows[self.row].message);
+            }
+        }
         self.overwrite(batch, span);
         suspicious
     }
@@ -513,7 +527,9 @@ impl Redactor<'_> {
 
     /// Masks copies of the found secrets in derived texts and in line-wrapped records.
     fn mask_copies(&mut self, batch: &mut Batch, row: usize, cells: &[ColumnCell]) {
-        let secrets = std::mem::take(&mut self.secrets);
+        let mut secrets = std::mem::take(&mut self.secrets);
+        secrets.extend(Vec::from_iter(secrets.iter().filter_map(|secret| mask::with_doubled_quotes(secret))));
+
         let r = batch.rows[row];
         self.mask_copies_in(batch, r.raw, &secrets, false);
         if !r.raw.contains(r.message) {
@@ -541,6 +557,26 @@ impl Redactor<'_> {
             &mut self.found,
         );
         self.overwrite(batch, span);
+    }
+}
+
+/// Shortens a word that starts with a pair's value and runs into later fields, as `abc|status:500` does. Only `parse` knows
+/// that the log has such a separator.
+fn end_with_pair(found: &mut SecretSpan, record: Span, pairs: &[RecordField], message: Span) {
+    let word = record.slice(found.stored.start, found.stored.end);
+    let has_other_field = word.contains(message) || pairs.iter().any(|pair| word.contains(pair.key));
+    if !has_other_field || found.plain.iter().any(u8::is_ascii_whitespace) {
+        return;
+    }
+
+    for pair in pairs {
+        if let Cell::Text(value) | Cell::Json(value) = pair.value
+            && word.contains(value)
+            && value.start() == word.start()
+        {
+            found.stored.end = found.stored.start + value.len();
+            found.plain.truncate(value.len());
+        }
     }
 }
 

@@ -6,16 +6,15 @@
 use std::collections::BTreeMap;
 
 use crate::config::{Diags, Settings};
-use crate::event::batch::is_core;
-use crate::event::field::RECORD_PREFIX;
-use crate::event::{
-    Batch, Cell, Column, Field, FieldType, NO_TIME, Presence, RecordField, Schema, Span, Value,
-};
+use crate::event::key_path::KeyPath;
+use crate::event::{Batch, Cell, Field, FieldType, Presence, RecordField, Schema, Span, Value};
 use crate::expr::field_refs;
-use crate::stages::fields::field_writer::{as_level, as_time, read_only_reason};
-use crate::stages::fields::labels;
-use crate::stages::fields::miss_watch::MissWatch;
-use crate::stages::fields::record_fields::{self, RecordFieldRef};
+use crate::expr::json_edit::JsonEdit;
+use crate::stages::fields::field_path::{BoundPath, FieldPath, ResolvedPath, store};
+use crate::stages::fields::field_writer::{FieldWriter, as_level, as_time, read_only_reason};
+use crate::stages::fields::record_fields;
+use crate::stages::watch::{LeftoverWatch, StepList, Steps};
+use crate::text::ndjson::RESERVED;
 
 use super::drop::{clear, protection_reason};
 use super::{Map, Stage, StageKind};
@@ -28,8 +27,8 @@ pub const KIND: StageKind = StageKind {
     build,
 };
 
-/// Maps old names to new names, for example `rename: { msg: message, request_id: trace.id }`. A dotted old name also
-/// matches a nested field. The new name is a top-level field, and replaces an existing one.
+/// Maps old names to new names, for example `rename: { msg: message, request_id: trace.id }`. Both are
+/// [paths](../concepts/fields.md): everything below the old name moves, and replaces what the new name held.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 pub struct RenameSettings(BTreeMap<String, String>);
 
@@ -37,26 +36,32 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
     let RenameSettings(names) = settings.read(diags)?;
     let mut renames: Vec<Rename> = Vec::new();
     for (old, new) in names {
-        if let Some(reason) = protection_reason(&old) {
+        let from = FieldPath::new(&old);
+        let to = FieldPath::new(&new);
+        if let Some(reason) = protection_reason(from.name) {
             let range = settings.key_at(&[&old]);
             diags.error(range, format!("`{old}` cannot be renamed: {reason}"), "protected field", None);
             continue;
         }
         let range = settings.range_at(&[&old]);
-        if let Some(reason) = invalid_target_reason(&new) {
+        if let Some(reason) = invalid_target_reason(to.name) {
             diags.error(range, format!("cannot rename a field to `{new}`: {reason}"), "invalid target", None);
             continue;
         }
-        if renames.iter().any(|other| other.new == new) {
+        if renames.iter().any(|other| other.to.field == to.field) {
             diags.error(range, format!("two fields are renamed to `{new}`"), "duplicate", None);
             continue;
         }
-        let from = Field::named(&old);
-        // The prefix declares a field that only some records have.
-        let watch = (!old.starts_with(RECORD_PREFIX)).then(|| {
-            MissWatch::new(from, format!("`rename` has not set `{new}`: no event so far has a field `{old}`"))
+        renames.push(Rename {
+            old,
+            from,
+            to,
+            in_elements: ElementRename::new(&from, &to),
+            steps: Steps::default(),
+            fits: Steps::default(),
+            listed_target: Steps::default(),
+            leftovers: None,
         });
-        renames.push(Rename { from, to: Field::named(&new), old, new, watch });
     }
     Some(Stage::Map(Box::new(Renames(renames))))
 }
@@ -69,11 +74,32 @@ fn invalid_target_reason(name: &str) -> Option<&'static str> {
 }
 
 struct Rename {
+    /// The key in the settings.
     old: String,
-    new: String,
-    from: Field,
-    to: Field,
-    watch: Option<MissWatch>,
+    from: FieldPath,
+    to: FieldPath,
+    in_elements: Option<ElementRename>,
+    steps: Steps,
+    /// Whether any value has the type of a built-in new name.
+    fits: Steps,
+    listed_target: Steps,
+    /// For the value that the new name held.
+    leftovers: Option<LeftoverWatch>,
+}
+
+/// A rename that changes only the last part. Values in a list then stay in their elements.
+struct ElementRename {
+    parent: &'static str,
+    temporary: String,
+    last: &'static str,
+}
+
+impl ElementRename {
+    fn new(from: &FieldPath, to: &FieldPath) -> Option<ElementRename> {
+        let (parent, last) = to.own_name().rsplit_once('.')?;
+        let is_sibling = from.own_name().rsplit_once('.')?.0 == parent;
+        is_sibling.then(|| ElementRename { parent, temporary: format!("\0{last}"), last })
+    }
 }
 
 struct Renames(Vec<Rename>);
@@ -88,250 +114,332 @@ fn fits(from: FieldType, to: FieldType) -> bool {
 impl Map for Renames {
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
         let mut output = input.clone();
-        let names: Vec<String> = self.0.iter().map(|rename| rename.old.clone()).collect();
-        field_refs::check_computed_members(&names, input, settings, diags);
         let mut types = Vec::new();
         for rename in &self.0 {
-            field_refs::check_changed_field(&rename.old, settings.key_at(&[&rename.old]), input, diags);
+            field_refs::check_changed_field(rename.from.name, settings.key_at(&[&rename.old]), input, diags);
             let unknown = (FieldType::Json, Presence::Maybe);
-            let (ty, presence) = input.get(rename.from).map_or(unknown, |f| (f.ty, f.presence));
-            let ty = match rename.to.known() {
+            let (ty, presence) = input.get(rename.from.field).map_or(unknown, |f| (f.ty, f.presence));
+            let ty = match rename.to.field.known() {
                 Some(known) if fits(ty, known.ty) => known.ty,
                 Some(known) => {
-                    let message = format!("`{}` is {ty}, `{}` is {}", rename.old, rename.new, known.ty);
+                    let message =
+                        format!("`{}` is {ty}, `{}` is {}", rename.from.name, rename.to.name, known.ty);
                     diags.error(settings.range_at(&[&rename.old]), message, "type mismatch", None);
                     known.ty
                 }
                 None => ty,
             };
             types.push((rename, ty, presence));
-            output.remove(rename.from, KIND.name);
-            if rename.from == Field::STREAM {
+            output.remove(rename.from.field, KIND.name);
+            if rename.from.field == Field::STREAM {
                 output.lost_by_joining = Some(KIND.name);
             }
         }
         for (rename, ty, presence) in types {
-            output.set(rename.to, ty, presence, "rename");
+            output.set(rename.to.field, ty, presence, "rename");
         }
         output
     }
 
+    fn watch(&mut self, list: &mut StepList<'_>) {
+        let sources = Vec::from_iter(self.0.iter().map(|rename| rename.from));
+
+        for rename in &mut self.0 {
+            let range = list.settings.key_at(&[&rename.old]);
+            rename.steps = if list.is_outside_record(rename.to.field) {
+                list.single_source(rename.from, range.clone())
+            } else {
+                list.source(rename.from, range.clone())
+            };
+            rename.steps.add(list.overlap(rename.from, &sources, range.clone()));
+            rename.steps.add(list.overlap(rename.to, &sources, range.clone()));
+            if let Some(known) = rename.to.field.known()
+                && !rename.from.is_of_record()
+            {
+                let failure = format!("no value so far fits `{}`, which is {}", known.name, known.ty);
+                rename.fits = list.effect(&[&rename.old], failure, "convert it with `set`");
+            }
+            rename.listed_target = list.fault(range.clone());
+            rename.leftovers = Some(list.leftovers(range));
+        }
+    }
+
     fn apply(&self, batch: &mut Batch) {
-        self.0.iter().flat_map(|rename| &rename.watch).for_each(|watch| watch.observe(batch));
-        let assigned: Vec<Vec<(u32, Cell)>> = self.0.iter().map(|r| take_assigned(batch, r.from)).collect();
-        let into_pairs: Vec<Option<Span>> = self.0.iter().map(|r| prepare_target(batch, r)).collect();
-        let mut locations: Vec<Option<RecordFieldRef>> = Vec::new();
-        let mut values: Vec<(usize, Cell)> = Vec::new();
-        for row in 0..batch.rows.len() {
-            if !batch.rows[row].alive() {
-                continue;
-            }
-            locations.clear();
-            values.clear();
-            for (at, rename) in self.0.iter().enumerate() {
-                match assigned[at].binary_search_by_key(&(row as u32), |(row, _)| *row) {
-                    Ok(found) => {
-                        values.push((at, assigned[at][found].1));
-                        locations.push(None);
-                    }
-                    Err(_) => {
-                        let location = record_fields::find(batch, row, &rename.old);
-                        if location.is_none() {
-                            values.extend(aliased_value(batch, row, rename).map(|cell| (at, cell)));
-                        }
-                        locations.push(location);
-                    }
-                }
-            }
-            if values.is_empty() && locations.iter().all(Option::is_none) {
-                continue;
-            }
-            self.rename_record_fields(batch, row, &locations, &into_pairs, &mut values);
-            for &(at, value) in &values {
-                self.put(batch, row, &self.0[at], value);
+        self.0.iter().for_each(|rename| rename.steps.observe(batch));
+        let moves = Vec::from_iter(self.0.iter().map(|rename| Move::new(batch, rename, &self.0)));
+
+        let mut by_parent: BTreeMap<&str, Vec<_>> = BTreeMap::new();
+        for one in &moves {
+            if let Some(rename) = &one.rename.in_elements {
+                by_parent.entry(rename.parent).or_default().push((&one.source, rename));
             }
         }
-        batch.forget_consumed(|member| self.0.iter().any(|rename| rename.old == member));
+
+        // Fields outside the record are cleared for the whole batch, so all rows give up their values before any gets one.
+        let mut taken = TakenValues::default();
+        for row in 0..batch.rows.len() {
+            if batch.rows[row].alive() {
+                // Members get their new names before their parents do.
+                by_parent.values().rev().for_each(|siblings| rename_in_elements(batch, row, siblings));
+                taken.take_row(batch, row, &moves);
+            }
+        }
+        self.0.iter().for_each(|rename| clear(batch, rename.from.field));
+        batch.forget_consumed(|member| self.0.iter().any(|rename| rename.from.name == member));
+
+        let mut have_fitted = vec![None; moves.len()];
+        for of_row in taken.values.chunk_by(|a, b| a.row == b.row) {
+            for of_rename in of_row.chunk_by(|a, b| a.rename == b.rename) {
+                moves[of_rename[0].rename].clear_target(batch, &of_rename[0]);
+            }
+            for value in of_row {
+                *have_fitted[value.rename].get_or_insert(false) |= moves[value.rename].put(batch, value);
+            }
+        }
+
+        for (rename, has_fitted) in self.0.iter().zip(have_fitted) {
+            if let Some(has_fitted) = has_fitted {
+                rename.fits.report(batch, rename.from.field, |_| has_fitted);
+            }
+        }
     }
 }
 
-impl Renames {
-    /// Renames a row's record fields in place if they remain record fields, and moves the other renamed ones to
-    /// `values`.
-    fn rename_record_fields(
-        &self,
-        batch: &mut Batch,
-        row: usize,
-        locations: &[Option<RecordFieldRef>],
-        into_pairs: &[Option<Span>],
-        values: &mut Vec<(usize, Cell)>,
-    ) {
-        let pairs = record_fields::range(batch, row);
-        let mut end = pairs.start;
-        for pair in pairs {
-            let mut field = batch.pairs[pair];
-            if let Some(at) =
-                locations.iter().position(|location| *location == Some(RecordFieldRef::Pair(pair)))
-            {
-                match into_pairs[at] {
-                    Some(key) => field.key = key,
-                    None => {
-                        values.push((at, field.value));
-                        continue;
-                    }
-                }
-            } else if self.0.iter().enumerate().any(|(at, rename)| {
-                let moves = locations[at].is_some() || values.iter().any(|(with, _)| *with == at);
-                moves
-                    && (record_fields::has_key(batch, pair, &rename.old)
-                        || record_fields::has_key(batch, pair, &rename.new))
-            }) {
-                continue;
+/// One rename in one batch.
+struct Move<'a> {
+    rename: &'a Rename,
+    source: BoundPath,
+    writer: FieldWriter,
+    /// The new name.
+    key: Span,
+    /// The key of the old pair until it has the new name. That keeps its place in the record.
+    placeholder: Span,
+    /// Whether the new name is one of the record's fields, and so can have dotted keys below it.
+    is_into_record: bool,
+}
+
+/// A value on the way to its new name.
+struct MovedValue {
+    row: usize,
+    /// The index of its rename.
+    rename: usize,
+    /// The new name, or a dotted key below it.
+    key: Span,
+    value: Cell,
+}
+
+/// The values that the rows of a batch have given up, in the order of rows and renames.
+#[derive(Default)]
+struct TakenValues {
+    values: Vec<MovedValue>,
+    /// The paths that the current row must still lose, each with the index of its rename.
+    old_paths: Vec<(usize, KeyPath<'static>)>,
+    buffer: Vec<u8>,
+}
+
+impl TakenValues {
+    /// Reads the values of all renames before it removes any, because one old name may be below another.
+    fn take_row(&mut self, batch: &mut Batch, row: usize, moves: &[Move<'_>]) {
+        for (at, one) in moves.iter().enumerate() {
+            let found = one.source.resolve(batch, row);
+            let has_moved = self.read(
+                batch,
+                MovedValue { row, rename: at, key: one.key, value: Cell::Missing },
+                one,
+                &found,
+            );
+            if has_moved && found.covers_any() && !one.source.has_namesake(batch, row, &found) {
+                self.old_paths.push((at, found.path));
             }
-            batch.pairs[end] = field;
-            end += 1;
         }
-        batch.rows[row].fields_len = (end - batch.rows[row].fields_start as usize) as u16;
-        for (at, location) in locations.iter().enumerate() {
-            if let Some(RecordFieldRef::Nested(_, value)) = location {
-                record_fields::remove(batch, row, &self.0[at].old);
-                values.push((at, *value));
-            }
+
+        for (at, path) in self.old_paths.drain(..) {
+            moves[at].remove_source(batch, row, path);
         }
     }
 
-    /// Stores a value under its new name, or under the old one if its type does not fit.
-    fn put(&self, batch: &mut Batch, row: usize, rename: &Rename, value: Cell) {
-        let fits = match (rename.to, value) {
-            (Field::MESSAGE, Cell::Text(span)) => {
-                batch.rows[row].message = span;
-                true
-            }
-            (Field::LEVEL, _) => match as_level(batch.cell_value(value)) {
-                Some(level) => {
-                    batch.rows[row].level = Some(level);
-                    true
-                }
-                None => false,
-            },
-            (Field::TIMESTAMP, _) => match as_time(batch.cell_value(value)) {
-                Some(time) => {
-                    batch.rows[row].timestamp = time;
-                    true
-                }
-                None => false,
-            },
-            (Field::MESSAGE, _) => false,
-            (to, _) => match (to.known().map(|known| known.ty), value) {
-                (Some(FieldType::Text), Cell::Text(_)) | (Some(FieldType::Bool), Cell::Bool(_)) => {
-                    batch.set(row, to, value);
-                    true
-                }
-                (Some(_), _) => false,
-                // A column takes precedence over the container's label.
-                (None, _) if to.is_label() || batch.columns().iter().any(|(field, _)| *field == to) => {
-                    batch.set(row, to, value);
-                    true
-                }
-                (None, _) => {
-                    let key = batch.text.push(rename.new.as_bytes());
-                    record_fields::push(batch, row, RecordField { key, value })
-                }
-            },
+    /// Adds the values of one old name, for which `moved` lacks only the value. Returns whether there are any.
+    fn read(&mut self, batch: &mut Batch, moved: MovedValue, one: &Move<'_>, found: &ResolvedPath) -> bool {
+        let row = moved.row;
+        self.buffer.clear();
+        let single = one.single_value(batch, row, found);
+        if single != Value::Missing || found.has_exact {
+            let cell = single.to_cell(&mut self.buffer);
+            self.values.push(MovedValue { value: store(batch, cell, &self.buffer), ..moved });
+            return true;
+        }
+
+        let stays_in_elements = one.rename.in_elements.is_some() && found.is_only_listed();
+        if !found.covers_any() || !one.is_into_record || stays_in_elements {
+            return false;
+        }
+
+        if found.has_listed {
+            let Some(list) = one.source.gather(batch, row, &mut self.buffer) else {
+                batch.counts.type_misses += 1;
+                return false;
+            };
+            self.values.push(MovedValue { value: list.to_cell(&mut batch.text.side), ..moved });
+            return true;
+        }
+
+        let mut dotted = Vec::new();
+        one.source.visit(batch, row, found.path, &mut |covered| {
+            let key = [one.rename.to.name.as_bytes(), covered.below].concat();
+            dotted.push((key, covered.value.to_cell(&mut self.buffer)));
+        });
+        for (key, cell) in dotted {
+            self.values.push(MovedValue {
+                key: batch.text.push(&key),
+                value: store(batch, cell, &self.buffer),
+                ..moved
+            });
+        }
+        true
+    }
+}
+
+/// Applies renames with the same parent to the elements of a list. Each key first gets a temporary name, so two can swap.
+fn rename_in_elements(batch: &mut Batch, row: usize, siblings: &[(&BoundPath, &ElementRename)]) {
+    let mut started = Vec::new();
+    for (source, rename) in siblings {
+        let found = source.resolve_as(batch, row, source.path.in_record());
+        if found.is_only_listed() {
+            source.edit(batch, row, found.path, JsonEdit::Rename(rename.temporary.as_bytes()));
+            started.push((source, rename));
+        }
+    }
+
+    for (source, rename) in started {
+        let temporary = format!("{}.{}", rename.parent, rename.temporary);
+        let path = KeyPath { text: temporary.as_bytes(), ..source.path.in_record() };
+        source.edit(batch, row, path, JsonEdit::Rename(rename.last.as_bytes()));
+    }
+}
+
+impl<'a> Move<'a> {
+    fn new(batch: &mut Batch, rename: &'a Rename, all: &[Rename]) -> Move<'a> {
+        let Rename { from, to, .. } = rename;
+        let has_column =
+            batch.column(to.field).is_some() && all.iter().all(|other| other.from.field != to.field);
+        Move {
+            rename,
+            source: from.bind(batch),
+            writer: FieldWriter::at(batch, *to),
+            key: batch.text.push(to.name.as_bytes()),
+            placeholder: batch.text.push(b"\0"),
+            is_into_record: to.field.known().is_none() && !to.field.is_label() && !has_column,
+        }
+    }
+
+    /// Removes the values that have been read. A key of exactly the old name is the only one, and leaves its placeholder.
+    fn remove_source(&self, batch: &mut Batch, row: usize, path: KeyPath<'_>) {
+        let is_old = |batch: &Batch, pair: usize| batch.text.view().equals(batch.pairs[pair].key, path.text);
+        let Some(last) = record_fields::range(batch, row).rfind(|pair| is_old(batch, *pair)) else {
+            return self.source.edit(batch, row, path, JsonEdit::Remove);
         };
+
+        if self.is_into_record {
+            batch.pairs[last].key = self.placeholder;
+        }
+        record_fields::retain(batch, row, |batch, pair| !is_old(batch, pair));
+    }
+
+    /// The value of exactly the old name. If `parse` has read that key as a built-in field, this is a copy of the field.
+    fn single_value<'b>(&self, batch: &'b Batch, row: usize, found: &ResolvedPath) -> Value<'b> {
+        let Rename { from, to, .. } = self.rename;
+        if found.is_assigned || from.field.is_label() {
+            return batch.value_named(row, from.field, from.name);
+        }
+        if found.has_exact {
+            return self.source.exact_value(batch, row, found.path);
+        }
+
+        let read_as = if from.name == "log" && batch.has_consumed(&batch.rows[row], "log") {
+            Some(Field::MESSAGE)
+        } else {
+            from.field.alias_target().filter(|_| batch.has_raw_key(&batch.rows[row], from.own_name()))
+        };
+        if read_as.is_some_and(|field| field != to.field) {
+            batch.value_named(row, from.field, from.name)
+        } else {
+            Value::Missing
+        }
+    }
+
+    /// Removes what the new name holds.
+    fn clear_target(&self, batch: &mut Batch, moved: &MovedValue) {
+        let target = &self.writer.target;
+        let to = &target.path;
+
+        // The output shows the record's own `level` as `record.level`. That name replaces it, and `level` does not.
+        if to.is_of_record() && RESERVED.contains(&to.own_name()) {
+            record_fields::remove(batch, moved.row, to.own_name());
+        }
+        if to.is_reserved && to.field.known().is_some() && !to.is_literal() {
+            return;
+        }
+
+        let path =
+            if to.field.known().is_some() { KeyPath::to_value(to.name.as_bytes()) } else { to.as_written() };
+        let found = target.resolve_as(batch, moved.row, path);
+        if found.is_only_listed() {
+            self.rename.listed_target.report_fault(|| format!("does not cover `{}` in the elements of a list, and writes it beside them; use `set` to replace those", to.name));
+        } else if found.covers_any() {
+            if let Some(leftovers) = &self.rename.leftovers {
+                leftovers.note_path(batch, moved.row, target, moved.value);
+            }
+            target.edit(batch, moved.row, found.path, JsonEdit::Remove);
+        }
+    }
+
+    /// Stores a value under its new name, or under the old one if its type does not fit. Returns whether it fits.
+    fn put(&self, batch: &mut Batch, moved: &MovedValue) -> bool {
+        let fits = self.try_put(batch, moved).is_some();
         if !fits {
             batch.counts.type_misses += 1;
-            let key = batch.text.push(rename.old.as_bytes());
-            record_fields::push(batch, row, RecordField { key, value });
+            let key = batch.text.push(self.rename.from.name.as_bytes());
+            record_fields::push(batch, moved.row, RecordField { key, value: moved.value });
         }
-    }
-}
-
-/// If `parse` moved the record field with the old name to a built-in field, returns a copy of that value. The built-in
-/// field is kept.
-fn aliased_value(batch: &Batch, row: usize, rename: &Rename) -> Option<Cell> {
-    let r = &batch.rows[row];
-    if rename.old == "log" && rename.to != Field::MESSAGE && batch.has_consumed(r, "log") {
-        return Some(Cell::Text(r.raw));
+        fits
     }
 
-    let field = rename.from.alias_target().filter(|field| *field != rename.to)?;
-    if !batch.has_raw_key(r, rename.old.strip_prefix(RECORD_PREFIX).unwrap_or(&rename.old)) {
-        return None;
-    }
-    match field {
-        Field::MESSAGE => Some(Cell::Text(r.message)),
-        Field::LEVEL => r.level.map(Cell::Level),
-        Field::TIMESTAMP => (r.timestamp != NO_TIME).then_some(Cell::Time(r.timestamp)),
-        _ => {
-            let (_, column) = batch.columns().iter().find(|(name, _)| *name == field)?;
-            let Column::Sparse(cells) = column else { return None };
-            let at = cells.binary_search_by_key(&(row as u32), |(row, _)| *row).ok()?;
-            Some(cells[at].1).filter(|cell| *cell != Cell::Missing)
+    fn try_put(&self, batch: &mut Batch, &MovedValue { row, key, value, .. }: &MovedValue) -> Option<()> {
+        if self.is_into_record {
+            let place = if key == self.key {
+                record_fields::range(batch, row).find(|pair| batch.pairs[*pair].key == self.placeholder)
+            } else {
+                None
+            };
+            return match place {
+                Some(pair) => {
+                    batch.pairs[pair] = RecordField { key, value };
+                    Some(())
+                }
+                None => record_fields::push(batch, row, RecordField { key, value }).then_some(()),
+            };
         }
-    }
-}
 
-/// Returns the new key if a renamed record field remains one. A constant column with the new name is converted to
-/// per-row values.
-fn prepare_target(batch: &mut Batch, rename: &Rename) -> Option<Span> {
-    if let Some((_, Column::All(constant))) = batch.columns().iter().find(|(field, _)| *field == rename.to) {
-        let constant = constant.clone();
-        let cells = batch.spread(&constant);
-        batch.set_column(rename.to, Column::Sparse(cells));
-        return None;
-    }
-    let stays = rename.to.known().is_none()
-        && !rename.to.is_label()
-        && !batch.columns().iter().any(|(field, _)| *field == rename.to);
-    stays.then(|| batch.text.push(rename.new.as_bytes()))
-}
-
-/// Removes and returns the values that the source or stages set for a field, in row order.
-fn take_assigned(batch: &mut Batch, field: Field) -> Vec<(u32, Cell)> {
-    let is_origin_field = matches!(field, Field::DEPLOYMENT | Field::TEMPLATE | Field::CONTAINER);
-    if field.is_label() && !batch.columns().iter().any(|(name, _)| *name == field) {
-        let cells = labels::cells(batch, field);
-        labels::remove(batch, field);
-        return cells;
-    }
-    if !is_core(field) && !is_origin_field {
-        return match batch.remove_column(field) {
-            None => Vec::new(),
-            Some(Column::Sparse(cells)) => cells.into_iter().filter(|(_, c)| *c != Cell::Missing).collect(),
-            Some(Column::All(constant)) => batch.spread(&constant),
-        };
-    }
-    let mut cells = Vec::new();
-    let mut names: Vec<Option<Cell>> = vec![None; batch.origins.len()];
-    for row in 0..batch.rows.len() {
-        let r = batch.rows[row];
-        let cell = match field {
-            Field::LEVEL => r.level.map_or(Cell::Missing, Cell::Level),
-            Field::TIMESTAMP if r.timestamp != NO_TIME => Cell::Time(r.timestamp),
-            Field::STREAM => {
-                r.written_stream().map_or(Cell::Missing, |name| Cell::Text(batch.text.push(name.as_bytes())))
+        let to = self.rename.to.field;
+        match (to.known().map(|known| known.ty), value) {
+            (Some(FieldType::Level), _) => batch.rows[row].level = Some(as_level(batch.cell_value(value))?),
+            (Some(FieldType::Time), _) => batch.rows[row].timestamp = as_time(batch.cell_value(value))?,
+            (Some(FieldType::Text), Cell::Text(_)) | (Some(FieldType::Bool), Cell::Bool(_)) => {
+                self.writer.write(batch, row, value)
             }
-            _ if is_origin_field => *names[usize::from(r.origin)].get_or_insert_with(|| {
-                let Value::Text(name) = batch.value(row, field) else { return Cell::Missing };
-                let name = name.to_vec();
-                Cell::Text(batch.text.push(&name))
-            }),
-            _ => Cell::Missing,
-        };
-        if cell != Cell::Missing {
-            cells.push((row as u32, cell));
+            (Some(_), _) => return None,
+            (None, _) if to.is_label() => self.writer.write(batch, row, value),
+            (None, _) => batch.set(row, to, value),
         }
+        Some(())
     }
-    clear(batch, field);
-    cells
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::testing::*;
     use super::*;
-    use crate::event::{Constant, Level};
+    use crate::event::{Column, Constant, Level};
     use serde_json::json;
 
     #[test]

@@ -10,6 +10,7 @@ use crate::config::{Diags, Settings};
 use crate::event::{Batch, DropReason, EventId, Field, Level, Schema, Value};
 use crate::expr::field_refs;
 use crate::stages::fields::keyed_state;
+use crate::stages::watch::{StepList, Steps};
 
 use super::{Map, Stage, StageKind};
 
@@ -45,12 +46,18 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
         return None;
     }
     let by = config.by.map(|name| (Field::named(&name), name));
-    Some(Stage::Map(Box::new(Sample { rate: config.rate, by, keep_errors: config.keep_errors })))
+    Some(Stage::Map(Box::new(Sample {
+        rate: config.rate,
+        by,
+        keep_errors: config.keep_errors,
+        steps: Steps::default(),
+    })))
 }
 
 struct Sample {
     rate: f64,
     by: Option<(Field, String)>,
+    steps: Steps,
     keep_errors: bool,
 }
 
@@ -62,7 +69,14 @@ impl Map for Sample {
         input.to_filtered()
     }
 
+    fn watch(&mut self, list: &mut StepList<'_>) {
+        if let Some((_, name)) = &self.by {
+            self.steps = list.field(name, &["by"]);
+        }
+    }
+
     fn apply(&self, batch: &mut Batch) {
+        self.steps.observe(batch);
         let mut scratch = Vec::new();
         for row in 0..batch.rows.len() {
             if !batch.rows[row].alive() || self.keep_errors && is_error(batch, row) {

@@ -8,10 +8,10 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::sync::OnceLock;
 
+use super::fields::field_path::{BoundPath, FieldPath, store};
 use super::fields::field_writer::{FieldWriter, read_only_reason};
-use super::fields::line_watch::LineWatch;
-use super::fields::miss_watch::MissWatch;
 use super::fields::record_fields;
+use super::watch::{LeftoverWatch, StepList, Steps};
 use super::{Map, Stage, StageKind};
 use crate::config::document::NodeValue;
 use crate::config::{Diags, Settings};
@@ -63,7 +63,7 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
     }
     let mut assignments = Vec::new();
     for (name, range, _) in entries {
-        if let Some(reason) = read_only_reason(name) {
+        if let Some(reason) = read_only_reason(FieldPath::new(name).name) {
             diags.error(range.clone(), format!("`{name}` cannot be set: {reason}"), "protected field", None);
             continue;
         }
@@ -73,14 +73,14 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
             SetValue::Bool(yes) => yes.to_string(),
         };
         let value = Expr::from_setting(&text, settings, &[name], diags);
-        assignments.extend(value.map(|value| Assignment::new(Field::named(name), value.into())));
+        assignments.extend(value.map(|value| Assignment::new(name, value.into())));
     }
     (assignments.len() == entries.len()).then(|| Stage::Map(Box::new(Set(assignments))))
 }
 
 /// A stage that computes one field.
 pub fn assign(field: Field, value: ValueExpr) -> Box<dyn Map> {
-    Box::new(Set(vec![Assignment::new(field, value)]))
+    Box::new(Set(vec![Assignment::new(&format!("`{}`", field.name()), value)]))
 }
 
 /// The type of a field after it is set to values of the type `found`. The error is a message and its help.
@@ -103,33 +103,44 @@ pub fn stored_type(field: Field, found: Option<FieldType>) -> Result<FieldType, 
 struct Set(Vec<Assignment>);
 
 struct Assignment {
+    /// The key in the settings.
+    key: String,
+    target: FieldPath,
     field: Field,
     value: ValueExpr,
     /// The expression reads the field that it sets, as when masking it.
     is_update: bool,
-    /// Set if the expression only names a field, which may be text without its quotes: `env: production`.
-    copied: Option<MissWatch>,
-    /// Watches results that are text, because those may be masks.
-    masked: LineWatch,
+    /// Set if the expression only names a field. All that its path covers is then copied.
+    copied: Option<FieldPath>,
+    steps: Steps,
+    leftovers: Option<LeftoverWatch>,
     /// Set once a type miss was logged.
     warned: OnceLock<()>,
 }
 
 impl Assignment {
-    fn new(field: Field, value: ValueExpr) -> Assignment {
+    fn new(key: &str, value: ValueExpr) -> Assignment {
+        let target = FieldPath::new(key);
+        let field = target.field;
         let mut demand = FieldDemand::default();
         value.add_demand(&mut demand);
-        let copied = value.as_bare_field().filter(|copied| copied.known().is_none() && !copied.is_pattern()).map(|copied| {
-            let (name, word) = (field.name(), copied.name());
-            let warning = format!("`set` has no value for `{name}`: no event so far has a field `{word}`; write '\"{word}\"' for the text");
-            MissWatch::new(copied, warning)
-        });
+
+        // An update replaces only what it can read, or `user ?? "none"` would remove `user.id`.
+        let is_update = demand.reads(field);
+        let target = if is_update { target.to_single() } else { target };
+        let is_plain = |copied: &Field| {
+            copied.known().is_none() && !is_update && !target.is_literal() && field.known().is_none()
+        };
+        let copied = value.as_bare_field().filter(is_plain).map(|copied| FieldPath::new(copied.name()));
         Assignment {
+            key: key.to_owned(),
+            target,
             field,
             value,
-            is_update: demand.reads(field),
+            is_update,
             copied,
-            masked: LineWatch::new(KIND.name),
+            steps: Steps::default(),
+            leftovers: None,
             warned: OnceLock::new(),
         }
     }
@@ -139,7 +150,7 @@ impl Assignment {
         let name = self.field.name();
         if let Some(target @ (Field::MESSAGE | Field::LOGGER)) = self.field.alias_target()
             && batch.assigned_value(row, self.field) == Value::Missing
-            && record_fields::find(batch, row, name).is_none()
+            && !writer.target.resolve(batch, row).has_exact
             && batch.value(row, self.field) != Value::Missing
         {
             return FieldWriter::new(batch, target).write(batch, row, cell);
@@ -153,7 +164,7 @@ impl Assignment {
 
     /// Checks the expression and returns the field's type.
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> FieldType {
-        let name = self.field.name();
+        let name = self.key.as_str();
         let (found, problems) = self.value.check(input);
         report(problems, settings, &[name], diags);
         self.check_quotes(input, settings, diags);
@@ -168,7 +179,7 @@ impl Assignment {
         let Some(field) = self.value.as_bare_field().filter(|field| input.get(*field).is_none()) else {
             return;
         };
-        let (word, path) = (field.name(), [self.field.name()]);
+        let (word, path) = (field.name(), [self.key.as_str()]);
         let range = settings.range_at(&path);
         if settings.range_in(&path, 0..1).start == range.start + 1 {
             let help = format!("write '\"{word}\"' for the text, or \"`{word}`\" for the field");
@@ -185,21 +196,59 @@ impl Assignment {
         &self,
         batch: &mut Batch,
         row: usize,
+        copied: Option<&BoundPath>,
         scratch: &mut EvalScratch,
         text: &mut Vec<u8>,
     ) -> Option<Cell> {
         // The value may borrow the side buffer, so its text is copied out first.
         text.clear();
-        let cell = self.value.eval(batch, row, scratch)?.to_cell(text);
+        let cell = match self.value.eval(batch, row, scratch) {
+            Some(value) => value.to_cell(text),
+            None => copy_covered(batch, row, copied?, text)?,
+        };
         if text.len() > MAX_COMPUTED_LEN || batch.text.side.len() > MAX_SIDE_LEN {
             batch.counts.type_misses += 1;
             return None;
         }
-        Some(match cell {
-            Cell::Text(_) => Cell::Text(batch.text.push(text)),
-            Cell::Json(_) => Cell::Json(batch.text.push(text)),
-            scalar => scalar,
-        })
+        Some(store(batch, cell, text))
+    }
+
+    fn write(
+        &self,
+        writer: &FieldWriter,
+        copied: Option<&BoundPath>,
+        batch: &mut Batch,
+        row: usize,
+        cell: Cell,
+    ) {
+        // Each element would get the values of all.
+        let is_listed = |path: &BoundPath| path.resolve(batch, row).is_only_listed();
+        if matches!(cell, Cell::Json(_)) && copied.is_some_and(is_listed) && is_listed(&writer.target) {
+            batch.counts.type_misses += 1;
+            return;
+        }
+
+        // A value that is converted to a number or a time is not meant to vanish.
+        let may_be_mask = self.field.known().is_none() && (!self.is_update || matches!(cell, Cell::Text(_)));
+        if may_be_mask && let Some(leftovers) = &self.leftovers {
+            leftovers.note_path(batch, row, &writer.target, cell);
+        }
+
+        if self.is_update {
+            self.update(writer, batch, row, cell);
+        } else {
+            writer.write(batch, row, cell);
+        }
+    }
+}
+
+/// Copies a path that an expression cannot read: dotted keys, the values in a list, or a member of an object of `enrich`.
+fn copy_covered(batch: &Batch, row: usize, source: &BoundPath, text: &mut Vec<u8>) -> Option<Cell> {
+    match source.exact_value(batch, row, source.path.as_written()) {
+        Value::Missing | Value::Json(b"null") => {
+            Some(source.gather(batch, row, &mut Vec::new())?.to_cell(text))
+        }
+        value => Some(value.to_cell(text)),
     }
 }
 
@@ -223,24 +272,41 @@ impl Map for Set {
         schema
     }
 
+    fn watch(&mut self, list: &mut StepList<'_>) {
+        for assignment in &mut self.0 {
+            let range = list.settings.key_at(&[&assignment.key]);
+            assignment.steps = match assignment.copied {
+                Some(copied) => list.copy(copied, range.clone()),
+                None => list.value(&assignment.value, &[&assignment.key]),
+            };
+            if assignment.field.known().is_none() {
+                assignment.steps.add(list.overlap(assignment.target, &[], range.clone()));
+            }
+            if let Some(copied) = assignment.copied {
+                assignment.steps.add(list.overlap(copied, &[], range.clone()));
+            }
+            if assignment.field.known().is_none_or(|known| known.ty == FieldType::Text) {
+                list.hide_values();
+            }
+            list.declare(assignment.field);
+            assignment.leftovers = Some(list.leftovers(range));
+        }
+    }
+
     fn apply(&self, batch: &mut Batch) {
-        let writers: Vec<_> =
-            self.0.iter().map(|assignment| FieldWriter::new(batch, assignment.field)).collect();
+        let writers =
+            Vec::from_iter(self.0.iter().map(|assignment| FieldWriter::at(batch, assignment.target)));
+        let sources = Vec::from_iter(self.0.iter().map(|assignment| Some(assignment.copied?.bind(batch))));
         SCRATCH.with_borrow_mut(|(scratch, text)| {
             for row in 0..batch.rows.len() {
                 if !batch.rows[row].alive() {
                     continue;
                 }
-                for (assignment, writer) in self.0.iter().zip(&writers) {
+                for (at, assignment) in self.0.iter().enumerate() {
+                    assignment.steps.observe_row(batch, row);
                     let misses = batch.counts.type_misses;
-                    let result = assignment.compute(batch, row, scratch, text);
-                    if matches!(result, Some(Cell::Text(_))) && assignment.masked.applies(batch, row) && assignment.field.known().is_none() {
-                        assignment.masked.observe(batch, row, assignment.field.name());
-                    }
-                    match result {
-                        Some(cell) if assignment.is_update => assignment.update(writer, batch, row, cell),
-                        Some(cell) => writer.write(batch, row, cell),
-                        None => {}
+                    if let Some(cell) = assignment.compute(batch, row, sources[at].as_ref(), scratch, text) {
+                        assignment.write(&writers[at], sources[at].as_ref(), batch, row, cell);
                     }
                     if batch.counts.type_misses > misses && assignment.warned.set(()).is_ok() {
                         tracing::warn!("`set` leaves `{}` unchanged where the result is too large or does not fit its type", assignment.field.name());
@@ -248,7 +314,6 @@ impl Map for Set {
                 }
             }
         });
-        self.0.iter().flat_map(|assignment| &assignment.copied).for_each(|watch| watch.observe(batch));
     }
 
     fn pushdown_hint(&self, _input: &Schema, _stage_literals: StageLiterals<'_>) -> PushdownHint {

@@ -9,14 +9,16 @@ use std::sync::OnceLock;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::fields::miss_watch::MissWatch;
+use super::fields::field_path::FieldPath;
 use super::fields::record_fields;
 use super::{Map, Stage, StageKind};
 use crate::config::{Diags, Settings};
 use crate::event::{
     Batch, Cell, Column, EventId, Field, FieldType, Presence, RecordField, Row, RowFlags, Schema, Span, Value,
 };
+use crate::expr::json_edit::JsonEdit;
 use crate::expr::{EvalScratch, Expr, ValueExpr, elements, plain, report};
+use crate::stages::watch::{StepList, Steps};
 use crate::text::human::message_is_whole_record;
 use crate::text::template::write_value;
 
@@ -61,24 +63,13 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
         return None;
     }
 
-    let watch = |field: Field| {
-        MissWatch::new(
-            field,
-            format!("`unnest` has no effect: no event so far has a field `{}`", field.name()),
-        )
-    };
-    Some(Stage::Map(Box::new(Unnest {
-        missing: list.as_field().map(watch),
-        list,
-        name,
-        warned: OnceLock::new(),
-    })))
+    Some(Stage::Map(Box::new(Unnest { steps: Steps::default(), list, name, warned: OnceLock::new() })))
 }
 
 struct Unnest {
     list: ValueExpr,
     name: Field,
-    missing: Option<MissWatch>,
+    steps: Steps,
     /// Set once a limit was logged.
     warned: OnceLock<()>,
 }
@@ -100,10 +91,12 @@ impl Map for Unnest {
         schema
     }
 
+    fn watch(&mut self, list: &mut StepList<'_>) {
+        self.steps = list.value(&self.list, &[]);
+    }
+
     fn apply(&self, batch: &mut Batch) {
-        if let Some(watch) = &self.missing {
-            watch.observe(batch);
-        }
+        self.steps.observe(batch);
 
         let mut copies = Copies::new(batch, self.name.name());
         let mut scratch = EvalScratch::default();
@@ -167,7 +160,8 @@ impl Unnest {
         let Some(field) = self.list.as_field() else { return shared };
         let at = out.rows.len();
         out.rows.push(shared);
-        record_fields::remove(out, at, field.name());
+        let list = FieldPath::literal(field).bind(out).resolve(out, at).path;
+        record_fields::edit(out, at, list, JsonEdit::Remove);
         out.rows.remove(at)
     }
 

@@ -20,6 +20,7 @@ use crate::event::pod::pod_fields;
 use crate::event::{Batch, DynStageState, EventKey, Field, FieldDemand, FlushReason, NO_TIME, Nanos, Schema};
 use crate::expr::{EvalScratch, Expr};
 use crate::skipping::{PushdownHint, RequiredLiterals, StageLiterals};
+use crate::stages::watch::{StepList, Steps};
 use hidden_rows::HiddenRows;
 
 /// `when`. Built without nested stages, as beside a sink, it is a filter.
@@ -68,7 +69,7 @@ pub fn selects_whole_logs(condition: &Expr, input: &Schema) -> bool {
 pub fn assemble(condition: Expr, [mut stages, others]: [Vec<Stage>; 2], output: Schema) -> Stage {
     let paths = [0..stages.len(), stages.len()..stages.len() + others.len()];
     stages.extend(others);
-    let when = Box::new(When { condition, stages, paths, output });
+    let when = Box::new(When { condition, stages, paths, output, steps: Steps::default() });
     if when.stages.iter().all(|stage| matches!(stage, Stage::Map(_))) {
         Stage::Map(when)
     } else {
@@ -79,7 +80,7 @@ pub fn assemble(condition: Expr, [mut stages, others]: [Vec<Stage>; 2], output: 
 /// Combines checked stages into one that runs them for every event.
 pub fn sequence(stages: Vec<Stage>, output: Schema) -> Box<dyn DynScan> {
     let (condition, end) = (Expr::none_of(Vec::new()), stages.len());
-    Box::new(When { condition, stages, paths: [0..end, end..end], output })
+    Box::new(When { condition, stages, paths: [0..end, end..end], output, steps: Steps::default() })
 }
 
 struct When {
@@ -88,10 +89,12 @@ struct When {
     /// The stages for matching events, and for the others.
     paths: [Range<usize>; 2],
     output: Schema,
+    steps: Steps,
 }
 
 impl When {
     fn run(&self, state: &mut WhenState, batch: &mut Batch, now: Nanos) {
+        self.steps.observe(batch);
         let mut scratch = EvalScratch::default();
         let matches = |row: usize| batch.rows[row].alive() && self.condition.eval(batch, row, &mut scratch);
         let mut selected: Vec<bool> = (0..batch.rows.len()).map(matches).collect();
@@ -131,6 +134,10 @@ impl Map for When {
         self.output.clone()
     }
 
+    fn watch(&mut self, list: &mut StepList<'_>) {
+        self.steps = list.condition(&self.condition, &[]);
+    }
+
     fn apply(&self, batch: &mut Batch) {
         self.run(&mut WhenState(Vec::new()), batch, NO_TIME);
     }
@@ -163,6 +170,10 @@ impl Map for When {
 impl DynScan for When {
     fn check(&self, _input: &Schema, _settings: &Settings<'_>, _diags: &mut Diags) -> Schema {
         self.output.clone()
+    }
+
+    fn watch(&mut self, list: &mut StepList<'_>) {
+        Map::watch(self, list);
     }
 
     fn new_state(&self) -> Box<dyn DynStageState> {

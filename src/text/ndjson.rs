@@ -39,7 +39,7 @@ use key_collisions::{KeyCollisions, UnescapedKeys};
 
 /// Keys reserved for mcpp, even if an event lacks them. A consumer of `tool_call` or `level` must never get a record's
 /// unrelated field of that name.
-const RESERVED: [&str; 15] = [
+pub const RESERVED: [&str; 15] = [
     "timestamp",
     "level",
     "message",

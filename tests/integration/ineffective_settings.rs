@@ -47,11 +47,6 @@ fn check_warns_about_stages() {
         ),
         ("cannot be dropped", "drop: msg", "drop: record.msg"),
         ("one key, not a path", "redact: { names: [user.email] }", "redact: { names: [email] }"),
-        (
-            "name `web.class` as well",
-            "set: { web.class: 1 }; keep: web",
-            "set: { web.class: 1 }; keep: [web, web.class]",
-        ),
         ("write `not lower(path) ==", "filter: lower(path) != '/'", "filter: not lower(path) == '/'"),
         ("write `record.host`", "filter: host == 'a'", "filter: record.host == 'a'"),
         ("add it to `keep`", "keep: level; filter: status == 500", "keep: status; filter: status == 500"),
@@ -127,7 +122,7 @@ fn check_and_run_warn_about_selectors_that_reject_everything() {
 fn run_warns_about_values_that_are_left_out() {
     for (warning, stages) in [
         ("no event so far has a field", ["set: { env: production }", "set: { who: user }"]),
-        ("`rename` has not set `who`", ["rename: { deployment: who }", "rename: { user: who }"]),
+        ("`rename`: no event so far", ["rename: { deployment: who }", "rename: { user: who }"]),
         ("leaves `level` unchanged", ["set: { level: user }", "set: { level: WARN }"]),
         (
             "leaves out values of `x`",
@@ -178,5 +173,5 @@ fn run_warns_about_a_zone_for_a_time_that_is_already_read() {
 #[test]
 fn a_warning_about_a_missing_field_hides_a_variables_value() {
     let text = warnings(r#"{"msg":"m"}"#, "set: { key: '${API_TOKEN}' }");
-    assert!(text.contains("has no value for `key`") && !text.contains("hunter2"), "{text}");
+    assert!(text.contains("no event so far has a field") && !text.contains("hunter2"), "{text}");
 }

@@ -107,6 +107,7 @@ mod sign_in;
 mod stage_effects;
 mod start_now;
 mod status;
+mod step_watch;
 mod stop;
 mod tap;
 mod terminal;

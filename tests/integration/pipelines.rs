@@ -127,7 +127,7 @@ stages: [ {{ parse: auto }}, {stages} ]\nsinks: {{ out: {{ {sink} }} }}\n"
         );
         let pipeline = write_file(dir.path(), "labels.yaml", text);
         let done = mcpp(["run", &pipeline, "--once"]).output().assert_code(0);
-        assert!(!done.stderr.contains("labels."), "no warning: {}", done.stderr);
+        assert!(!done.stderr.contains("`labels."), "no warning: {}", done.stderr);
         stdout_text(&done)
     };
     const SERVICE: &str = "labels.com.docker.compose.service";

@@ -16,6 +16,7 @@ use crate::output::delivery::{DeliverySettings, SpoolChoice};
 use crate::output::metric_sink::MetricSink;
 use crate::output::{AnySink, SendError};
 use crate::plan::{Branch, Plan, PlannedSource, RunSettings};
+use crate::stages::watch::StepWatch;
 use crate::telemetry::health::SinkHealth;
 use crate::telemetry::{BranchCounters, Progress, error_chain};
 
@@ -87,6 +88,8 @@ pub(super) fn split_downstream(
             run: RunSettings { memory: MEMORY_BUDGET, lanes: Some(1), ..settings.clone() },
             alerts: None,
             web: None,
+            // The upstream run reports on these stages too.
+            watch: StepWatch::default(),
         };
         // The upstream run reports progress, including the failed checkpoints of this run.
         let progress = Progress { checkpoints: options.progress.checkpoints.clone(), ..Progress::default() };

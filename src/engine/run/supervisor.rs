@@ -23,12 +23,16 @@ use crate::engine::threads::ThreadLimitWatch;
 use crate::engine::{EngineState, Leftover, RunOutcome, StartError, aggregate_state};
 use crate::input::SourceError;
 use crate::output::{AnySink, SendError};
+use crate::stages::watch::Moment;
 use crate::telemetry::account::LossCause;
 use crate::telemetry::health::SourceHealth;
 use crate::telemetry::{error_chain, failpoint};
 
 /// The longest wait for a report before the stop signal and the checkpoint are checked.
 const TICK: Duration = Duration::from_millis(100);
+
+/// How often steps without effect are reported. The first report waits this long, so that it knows more than the first events.
+const WARNING_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The exit report of a source or sink, sent to the supervising thread.
 pub(super) enum ThreadReport {
@@ -49,6 +53,8 @@ pub(super) struct Supervisor<'a> {
     pub(super) stop: &'a watch::Sender<bool>,
     pub(super) steps: StopSteps,
     pub(super) saved_at: Instant,
+    /// When the steps without effect were last reported; `None` if the run ends by itself, and so can judge all of its input.
+    pub(super) warned_at: Option<Instant>,
     pub(super) outcome: RunOutcome,
     pub(super) reported: Receiver<ThreadReport>,
     /// Sources that have not ended.
@@ -78,6 +84,10 @@ impl Supervisor<'_> {
             if !*self.stop.borrow() && thread_limit.poll_exhausted() {
                 self.outcome.failed.push(StartError::ThreadLimit.to_string());
                 self.stop.send_replace(true);
+            }
+            if self.warned_at.is_some_and(|at| at.elapsed() >= WARNING_INTERVAL) {
+                self.shared.step_watch.log_warnings(Moment::During);
+                self.warned_at = Some(Instant::now());
             }
             self.tick();
         }
@@ -133,6 +143,7 @@ impl Supervisor<'_> {
             shared.save();
             outcome.merge(downstream);
         }
+        shared.step_watch.log_warnings(Moment::End);
         outcome.failed.append(&mut shared.sync_errors.lock().unwrap_or_else(PoisonError::into_inner));
         let unsaved = shared.save_failure.take().filter(|error| !outcome.failed.contains(error));
         outcome.failed.extend(unsaved);

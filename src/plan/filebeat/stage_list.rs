@@ -1,6 +1,6 @@
 //! A list of stages under construction, with the operations that inputs, processors and outputs share.
 
-use crate::config::document::Node;
+use crate::config::document::{Node, NodeValue};
 
 use super::condition::Predicate;
 use super::fields::{DECODED_MESSAGE, FieldSet, nested_name, reference};
@@ -22,8 +22,35 @@ pub(super) struct StageList {
 }
 
 impl StageList {
-    pub fn push(&mut self, kind: &str, settings: Node) {
+    pub fn push(&mut self, kind: &str, mut settings: Node) {
+        if matches!(kind, "drop" | "keep" | "rename" | "set") {
+            self.make_literal(&mut settings, kind != "set");
+        }
         self.stages.push(map([(kind, settings)]));
+    }
+
+    /// Puts the names of fields into backticks where they could cover more than in Filebeat, to which a decoded key with a dot
+    /// is no path. `has_names` is false if only the keys of the settings are names.
+    fn make_literal(&self, settings: &mut Node, has_names: bool) {
+        let literal = |name: &str| {
+            let has_members = self.fields.subtree(name).iter().any(|other| other != name);
+            let may_cover_more = self.fields.has_json || self.fields.is_open || has_members;
+            if may_cover_more && !name.ends_with(".*") { format!("`{name}`") } else { name.to_owned() }
+        };
+
+        match &mut settings.value {
+            NodeValue::Text { text: name, .. } if has_names => {
+                *settings = Node { range: settings.range.clone(), ..text(literal(name)) }
+            }
+            NodeValue::List(items) => items.iter_mut().for_each(|item| self.make_literal(item, has_names)),
+            NodeValue::Map(entries) => {
+                for (key, _, value) in entries {
+                    *key = literal(key);
+                    self.make_literal(value, has_names);
+                }
+            }
+            _ => {}
+        }
     }
 
     /// An empty list that starts with the current fields.
@@ -155,6 +182,7 @@ impl StageList {
             valid.push("rename", map([("record.tags", text(CONFIGURED_TAGS))]));
         }
         valid.push("parse", map([("field", text(&source)), ("format", text("json")), ("into", text(into))]));
+        valid.fields.has_json = true;
         if keeps_tags {
             valid.push("rename", map([(format!("record.{CONFIGURED_TAGS}"), text("tags"))]));
         }
@@ -171,7 +199,6 @@ impl StageList {
             // Later processors would not mask this part of the message.
             valid.push("drop", text(DECODED_MESSAGE));
         }
-        valid.fields.has_json = true;
         valid.fields.expands_keys |= options.is_on("expand_keys");
         valid.fields.is_open |= target.is_empty();
         if target.is_empty() && (consumes || overwrites) {

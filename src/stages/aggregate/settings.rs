@@ -16,6 +16,7 @@ use crate::config::{Diags, Settings};
 use crate::event::{DAY, Field, Nanos, nanos};
 use crate::expr::field_refs::FieldNames;
 use crate::stages::Stage;
+use crate::stages::watch::Steps;
 
 /// Maximum window length in nanoseconds.
 const MAX_WINDOW: Nanos = 3650 * DAY;
@@ -202,6 +203,7 @@ pub fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
         rules,
         by,
         names: config.by,
+        steps: Steps::default(),
         columns,
         inputs,
         lateness,

@@ -9,7 +9,8 @@ use crate::config::{Diags, Settings};
 use crate::event::{Batch, Cell, Constant, Field, FieldType, Presence, Schema};
 use crate::expr::field_refs;
 use crate::lexer::ip_address;
-use crate::stages::fields::miss_watch::MissWatch;
+use crate::stages::fields::field_path::FieldPath;
+use crate::stages::watch::{StepList, Steps};
 
 use super::table_file::{RowOffset, TableFile};
 use super::{cell, write_text};
@@ -64,7 +65,8 @@ pub struct LookupTable {
     matching: KeyMatch,
     /// The prefix lengths of the networks.
     prefix_lengths: BTreeSet<u8>,
-    unmatched: MissWatch,
+    key_steps: Steps,
+    matches: Steps,
 }
 
 impl LookupTable {
@@ -182,14 +184,11 @@ impl LookupTable {
                 Some(help),
             );
         }
-        let warning = format!(
-            "the lookup in {} has matched no event's `{}` so far; check `key`, `on` and `match`",
-            lookup.file, lookup.key
-        );
         let table = LookupTable {
             matching: lookup.matching,
             prefix_lengths,
-            unmatched: MissWatch::new(Field::named(&lookup.key), warning),
+            key_steps: Steps::default(),
+            matches: Steps::default(),
             key: Field::named(&lookup.key),
             key_name: lookup.key.clone(),
             key_column: on,
@@ -252,8 +251,17 @@ impl LookupTable {
         }
     }
 
+    /// Watches for a key that no event has, or that matches no row.
+    pub fn watch(&mut self, list: &mut StepList<'_>) {
+        self.key_steps =
+            list.single_source(FieldPath::new(&self.key_name), list.settings.range_at(&["lookup", "key"]));
+        let failure = format!("the lookup has matched no event's `{}` so far", self.key_name);
+        self.matches = list.effect(&["lookup", "file"], failure, "check `key`, `on` and `match`");
+    }
+
     /// Adds the values of the matching table entry to each row.
     pub fn apply(&self, batch: &mut Batch) {
+        self.key_steps.observe(batch);
         let mut cache: FxHashMap<Vec<u8>, Vec<Cell>> = FxHashMap::default();
         let mut text = Vec::new();
         for row in 0..batch.rows.len() {
@@ -279,7 +287,7 @@ impl LookupTable {
                 }
             }
         }
-        self.unmatched.observe_effect(batch, || !cache.is_empty());
+        self.matches.report(batch, self.key, |_| !cache.is_empty());
     }
 }
 

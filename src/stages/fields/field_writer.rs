@@ -1,11 +1,15 @@
-//! Stores computed values in fields.
+//! Stores values in fields. A write replaces all that the field's path held.
 //!
 //! A name that is not built in becomes one of the record's own fields. Its members can then be read, removed and
 //! redacted like those of logged fields.
 
+use super::field_path::{BoundPath, FieldPath, edit_column};
 use super::record_fields;
-use crate::event::field::RECORD_PREFIX;
-use crate::event::{Batch, Cell, Column, Field, FieldType, Level, Nanos, RecordField, Span, Value, time};
+use crate::event::key_path::KeyPath;
+use crate::event::{Batch, Cell, Field, FieldType, Level, Nanos, RecordField, Span, Value, time};
+use crate::expr::json_builder::MAX_COMPUTED_LEN;
+use crate::expr::json_edit::JsonEdit;
+use crate::text::ndjson;
 use crate::text::template::write_value;
 
 /// Returns the reason why stages cannot write a field, if any.
@@ -23,28 +27,32 @@ pub fn read_only_reason(name: &str) -> Option<&'static str> {
 /// Writes one field in the rows of one batch.
 pub struct FieldWriter {
     field: Field,
-    /// The name and key, for a record field.
-    own: Option<(&'static str, Span)>,
+    /// The field's path.
+    pub target: BoundPath,
+    /// The key, for a record field.
+    key: Option<Span>,
     /// A column whose value a write makes obsolete.
     obsolete: Option<Field>,
 }
 
 impl FieldWriter {
-    /// Prepares the batch for values that differ by row.
+    /// A writer that replaces only the value of exactly this name.
     pub fn new(batch: &mut Batch, field: Field) -> FieldWriter {
+        FieldWriter::at(batch, FieldPath::literal(field))
+    }
+
+    /// Prepares the batch for values that differ by row.
+    pub fn at(batch: &mut Batch, path: FieldPath) -> FieldWriter {
+        let field = path.field;
         // The Beats layout takes `@metadata` only from columns, which log text cannot create.
-        let is_column = field.known().is_some() || field.is_label() || field.name().starts_with("@metadata.");
-        let own = (!is_column).then(|| {
-            let name = field.name().strip_prefix(RECORD_PREFIX).unwrap_or(field.name());
-            (name, batch.text.push(name.as_bytes()))
-        });
+        let is_column = field.known().is_some() || field.is_label() || path.name.starts_with("@metadata.");
+        let key = (!is_column).then(|| batch.text.push(path.own_name().as_bytes()));
+
         let column = if field == Field::LEVEL { Field::LEVEL_TEXT } else { field };
-        if let Some(Column::All(constant)) = batch.column(column) {
-            let cells = batch.spread(&constant.clone());
-            batch.set_column(column, Column::Sparse(cells));
-        }
-        let is_obsolete = (own.is_some() || column != field) && batch.column(column).is_some();
-        FieldWriter { field, own, obsolete: is_obsolete.then_some(column) }
+        batch.spread_column(column);
+        let is_obsolete = (key.is_some() || column != field) && batch.column(column).is_some();
+
+        FieldWriter { field, target: path.bind(batch), key, obsolete: is_obsolete.then_some(column) }
     }
 
     /// Replaces the field's value. One that does not fit changes nothing and is counted as a type miss.
@@ -56,12 +64,50 @@ impl FieldWriter {
         }
     }
 
-    fn try_write(&self, batch: &mut Batch, row: usize, value: Cell) -> Option<()> {
-        if let Some((name, key)) = self.own {
-            record_fields::remove(batch, row, name);
-            return record_fields::push_nested(batch, row, name, value)
-                .or_else(|| record_fields::push(batch, row, RecordField { key, value }).then_some(()));
+    fn write_own(&self, batch: &mut Batch, row: usize, pair: RecordField) -> Option<()> {
+        let path = &self.target.path;
+        let found = self.target.resolve_as(batch, row, path.in_record());
+        if found.is_only_listed() {
+            return self.write_elements(batch, row, found.path, pair.value);
         }
+
+        if found.covers_any() {
+            self.target.edit(batch, row, found.path, JsonEdit::Remove);
+        }
+        if path.is_of_record() {
+            record_fields::retain(batch, row, |batch, other| {
+                !record_fields::has_key(batch, other, path.name)
+            });
+        }
+        record_fields::push_nested(batch, row, path.own_name(), pair.value)
+            .or_else(|| record_fields::push(batch, row, pair).then_some(()))
+    }
+
+    /// Replaces the value in each element that has one.
+    fn write_elements(&self, batch: &mut Batch, row: usize, path: KeyPath<'_>, value: Cell) -> Option<()> {
+        let json = to_json(batch, value);
+        let mut len = 0;
+        self.target.visit(batch, row, path, &mut |_| len += json.len());
+        (len <= MAX_COMPUTED_LEN).then(|| self.target.edit(batch, row, path, JsonEdit::Replace(&json)))
+    }
+
+    /// A label that a stage sets has a column of its own. No object `labels` may keep the old value.
+    fn replace_label(&self, batch: &mut Batch, row: usize, value: Cell) {
+        let path = KeyPath::to_value(self.target.path.name.as_bytes());
+        if batch.column(Field::LABELS).is_some() {
+            edit_column(batch, row, Field::LABELS, path, JsonEdit::Replace(&to_json(batch, value)));
+        }
+        record_fields::edit(batch, row, path, JsonEdit::Remove);
+    }
+
+    fn try_write(&self, batch: &mut Batch, row: usize, value: Cell) -> Option<()> {
+        if let Some(key) = self.key {
+            return self.write_own(batch, row, RecordField { key, value });
+        }
+        if self.field.is_label() && !self.target.path.is_literal() {
+            self.replace_label(batch, row, value);
+        }
+
         match (self.field.known().map(|known| known.ty), value) {
             (Some(FieldType::Level), _) => batch.rows[row].level = Some(as_level(batch.cell_value(value))?),
             (Some(FieldType::Time), _) => batch.rows[row].timestamp = as_time(batch.cell_value(value))?,
@@ -78,6 +124,12 @@ impl FieldWriter {
         }
         Some(())
     }
+}
+
+fn to_json(batch: &Batch, value: Cell) -> Vec<u8> {
+    let mut json = Vec::new();
+    ndjson::value(batch.cell_value(value), &mut json);
+    json
 }
 
 fn to_text(batch: &mut Batch, value: Cell) -> Span {

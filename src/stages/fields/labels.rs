@@ -3,9 +3,11 @@
 //! * A label belongs to the container, so it is removed from all of the container's rows at once.
 //! * If `enrich` has set `labels`, that column is updated too.
 
-use super::record_fields;
+use super::field_path::{FieldPath, store};
 use crate::event::field::LABEL_PREFIX;
-use crate::event::{Batch, Cell, Column, Constant, Field, Value};
+use crate::event::key_path::{KeyPath, PathReach};
+use crate::event::{Batch, Cell, Column, Constant, Field};
+use crate::expr::json_edit::{JsonEdit, write_edited};
 
 /// Returns a label's value for each row that has it, in row order.
 pub fn cells(batch: &mut Batch, field: Field) -> Vec<(u32, Cell)> {
@@ -33,26 +35,24 @@ fn column(batch: &Batch) -> Option<&Column> {
 
 /// Copies a row's label into the batch's text buffer.
 fn copy(batch: &mut Batch, row: usize, field: Field) -> Cell {
-    let (text, is_escaped, is_json) = match batch.label(row, field.name()) {
-        Value::Text(text) => (text.to_vec(), false, false),
-        Value::Escaped(text) => (text.to_vec(), true, false),
-        Value::Json(text) => (text.to_vec(), false, true),
-        Value::Int(n) => return Cell::Int(n),
-        Value::Float(n) => return Cell::Float(n),
-        Value::Bool(b) => return Cell::Bool(b),
-        _ => return Cell::Missing,
-    };
-    let span = batch.text.push(&text);
-    if is_json { Cell::Json(span) } else { Cell::Text(span.escaped(is_escaped)) }
+    let mut buffer = Vec::new();
+    let cell = batch.label(row, field.name()).to_cell(&mut buffer);
+    store(batch, cell, &buffer)
 }
 
-/// Removes one label, for the field `labels.NAME`.
-pub fn remove(batch: &mut Batch, field: Field) {
-    let Some(name) = field.name().strip_prefix(LABEL_PREFIX) else { return };
-    batch.change_origins(|origin| origin.labels.retain(|(label, _)| label != name));
+/// The path among the labels for `labels.NAME`. The dots of a label are part of its name, so only a wildcard covers several.
+pub fn path_of(path: &FieldPath) -> Option<KeyPath<'static>> {
+    let reach = if path.has_wildcards() { PathReach::Wildcards } else { PathReach::Value };
+    Some(KeyPath { text: path.name.strip_prefix(LABEL_PREFIX)?.as_bytes(), reach })
+}
+
+/// Removes the labels that a path names.
+pub fn remove(batch: &mut Batch, path: &FieldPath) {
+    let Some(path) = path_of(path) else { return };
+    batch.change_origins(|origin| origin.labels.retain(|(label, _)| !path.covers(label.as_bytes())));
     let without = |object: &[u8]| {
         let mut rest = Vec::new();
-        record_fields::write_without(object, name.as_bytes(), &mut rest).then_some(rest)
+        write_edited(object, path, JsonEdit::Remove, &mut rest).then_some(rest)
     };
     match column(batch) {
         Some(Column::All(Constant::Json(labels))) => {

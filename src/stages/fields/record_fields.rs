@@ -1,23 +1,10 @@
-//! Finds, removes and adds a record's own fields by name.
-//!
-//! * A name matches the pair with that key; `a.b` also matches member `b` of object `a`.
-//! * If a key is repeated, the last one wins, as in other JSON parsers.
-//! * Removing a member from an object leaves valid JSON.
+//! The store of a record's own fields: its pairs of key and value. [`FieldPath`](super::field_path::FieldPath) decides
+//! which of them a name means.
 
-use crate::event::escape::unescape_into;
-use crate::event::field::RECORD_PREFIX;
-use crate::event::json::{self, JsonMember};
-use crate::event::{Batch, Cell, RecordField, Span, Value};
+use crate::event::key_path::{KeyPath, PathMatch};
+use crate::event::{Batch, Cell, Field, RecordField, RowFlags, Value};
 use crate::expr::json_builder::JsonBuilder;
-
-/// The location of a record field.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub enum RecordFieldRef {
-    /// A top-level field: its index in [`Batch::pairs`].
-    Pair(usize),
-    /// A nested field: the index of the enclosing pair, and the value.
-    Nested(usize, Cell),
-}
+use crate::expr::json_edit::{self, JsonEdit, Visitor, json_of};
 
 /// The index range of a row's pairs.
 pub fn range(batch: &Batch, row: usize) -> std::ops::Range<usize> {
@@ -32,95 +19,54 @@ pub fn has_key(batch: &Batch, pair: usize, name: &str) -> bool {
     batch.text.view().equals(batch.pairs[pair].key, name.as_bytes())
 }
 
-/// For a name such as `user.*`: the start of the keys that it stands for.
-pub fn wildcard_prefix(name: &str) -> Option<&str> {
-    let prefix = name.strip_suffix('*').filter(|prefix| prefix.ends_with('.'))?;
-    Some(prefix.strip_prefix(RECORD_PREFIX).filter(|rest| !rest.is_empty()).unwrap_or(prefix))
+/// Whether a path may concern a pair. An export has the built-in `event.kind` as a pair, which `event` does not cover.
+#[inline(always)]
+fn may_concern(batch: &Batch, row: usize, pair: usize, path: KeyPath<'_>) -> bool {
+    let key = batch.text.stored(batch.pairs[pair].key);
+    path.may_match(key)
+        && !(batch.rows[row].flags.has(RowFlags::EXTRACTED)
+            && key == Field::EVENT_KIND.name().as_bytes()
+            && key != path.text)
 }
 
-/// Whether a pair has a dotted key that begins with `prefix`, or is the object that it names.
-pub fn is_below(batch: &Batch, pair: usize, prefix: &str) -> bool {
-    let RecordField { key, value } = batch.pairs[pair];
-    let mut plain = Vec::new();
-    let key = match batch.text.stored(key) {
-        stored if key.is_escaped() && stored.contains(&b'\\') => {
-            unescape_into(stored, &mut plain);
-            &plain
-        }
-        stored => stored,
-    };
-    key.starts_with(prefix.as_bytes())
-        || key == &prefix.as_bytes()[..prefix.len() - 1]
-            && matches!(value, Cell::Json(span) if batch.text.stored(span).starts_with(b"{"))
-}
-
-/// Finds a row's field by name. `record.NAME`, which exports use if `NAME` is built in, also matches `NAME`.
-pub fn find(batch: &Batch, row: usize, name: &str) -> Option<RecordFieldRef> {
-    find_exact(batch, row, name).or_else(|| find_exact(batch, row, name.strip_prefix(RECORD_PREFIX)?))
-}
-
-fn find_exact(batch: &Batch, row: usize, name: &str) -> Option<RecordFieldRef> {
-    for pair in range(batch, row).rev() {
-        if has_key(batch, pair, name) {
-            return Some(RecordFieldRef::Pair(pair));
-        }
+/// Visits the values that a path covers, in the record's order.
+pub fn visit(batch: &Batch, row: usize, path: KeyPath<'_>, visit: Visitor<'_>) {
+    for pair in range(batch, row).filter(|pair| may_concern(batch, row, *pair, path)) {
+        let RecordField { key, value } = batch.pairs[pair];
+        json_edit::visit_member(path, batch.text.plain(key, &mut Vec::new()), batch.cell_value(value), visit);
     }
-    for dot in dots(name) {
-        for pair in range(batch, row).rev() {
-            let Cell::Json(object) = batch.pairs[pair].value else { continue };
-            if has_key(batch, pair, &name[..dot])
-                && let Some(cell) = find_nested(batch, object, &name.as_bytes()[dot + 1..])
-            {
-                return Some(RecordFieldRef::Nested(pair, cell));
+}
+
+/// Edits the members that a path covers inside the row's objects and lists. [`JsonEdit::Remove`] also removes pairs.
+pub fn edit(batch: &mut Batch, row: usize, path: KeyPath<'_>, edit: JsonEdit<'_>) {
+    retain(batch, row, |batch, pair| {
+        if !may_concern(batch, row, pair, path) {
+            return true;
+        }
+
+        let json = json_of(batch.cell_value(batch.pairs[pair].value));
+        match path.match_member(batch.text.plain(batch.pairs[pair].key, &mut Vec::new()), json) {
+            PathMatch::Unrelated => true,
+            PathMatch::Covers { .. } => !matches!(edit, JsonEdit::Remove),
+            PathMatch::Enters(rest) => {
+                let mut edited = Vec::with_capacity(json.len());
+                if json_edit::write_edited(json, rest, edit, &mut edited) {
+                    batch.pairs[pair].value = Cell::Json(batch.text.push(&edited));
+                }
+                true
             }
         }
-    }
-    None
-}
-
-/// The offsets of a name's dots. For short names, a loop is faster than a search.
-fn dots(name: &str) -> impl Iterator<Item = usize> {
-    name.bytes().enumerate().filter(|(_, byte)| *byte == b'.').map(|(at, _)| at)
-}
-
-/// Looks up a dotted path in a JSON object.
-fn find_nested(batch: &Batch, object: Span, path: &[u8]) -> Option<Cell> {
-    let text = batch.text.stored(object);
-    let (mut exact, mut deeper) = (None, None);
-    json::members(text, |m| {
-        let key = &*json::key_of(text, m);
-        if key == path {
-            exact = Some(m);
-        } else if m.kind == json::JsonType::Object && leads_into(path, key) {
-            let found = find_nested(batch, object.slice(m.value.0, m.value.1), &path[key.len() + 1..]);
-            deeper = found.or(deeper);
-        }
     });
-    exact.map(|m| as_cell(text, object, m)).or(deeper)
 }
 
-fn leads_into(path: &[u8], key: &[u8]) -> bool {
-    path.len() > key.len() && path.starts_with(key) && path[key.len()] == b'.'
-}
-
-/// Converts a member's value to a cell.
-fn as_cell(text: &[u8], object: Span, m: JsonMember) -> Cell {
-    let (start, end) = m.value;
-    match m.kind {
-        json::JsonType::String => Cell::Text(object.slice(start + 1, end - 1).escaped(true)),
-        json::JsonType::Object | json::JsonType::Array => Cell::Json(object.slice(start, end)),
-        json::JsonType::Null => Cell::Missing,
-        json::JsonType::Bool => Cell::Bool(&text[start..end] == b"true"),
-        json::JsonType::Number => match json::as_value(text, m) {
-            Value::Int(n) => Cell::Int(n),
-            Value::Float(n) => Cell::Float(n),
-            _ => Cell::Json(object.slice(start, end)),
-        },
-    }
+/// Removes the value with exactly this name, be it a pair or a member.
+pub fn remove(batch: &mut Batch, row: usize, name: &str) {
+    edit(batch, row, KeyPath::to_value(name.as_bytes()), JsonEdit::Remove);
 }
 
 /// Retains the row's pairs for which `keep`, given the batch and the pair's index, returns true.
-pub fn retain(batch: &mut Batch, row: usize, mut keep: impl FnMut(&Batch, usize) -> bool) {
+#[inline]
+pub fn retain(batch: &mut Batch, row: usize, mut keep: impl FnMut(&mut Batch, usize) -> bool) {
     let pairs = range(batch, row);
     let mut end = pairs.start;
     for pair in pairs {
@@ -154,14 +100,16 @@ pub fn push_nested(batch: &mut Batch, row: usize, name: &str, value: Cell) -> Op
     if !matches!(value, Cell::Text(_) | Cell::Json(_) | Cell::Int(_) | Cell::Float(_) | Cell::Bool(_)) {
         return None;
     }
-    let (dot, found) =
-        name.rmatch_indices('.').find_map(|(dot, _)| Some((dot, find_exact(batch, row, &name[..dot])?)))?;
-    let (pair, parent) = match found {
-        RecordFieldRef::Pair(pair) => (pair, batch.pairs[pair].value),
-        RecordFieldRef::Nested(pair, parent) => (pair, parent),
+
+    let dots = name.bytes().enumerate().rev().filter(|(_, byte)| *byte == b'.');
+    let mut parents = dots.map(|(dot, _)| (dot, batch.own_value(&batch.rows[row], &name.as_bytes()[..dot])));
+    let (dot, Value::Json(parent)) = parents.find(|(_, parent)| *parent != Value::Missing)? else {
+        return None;
     };
-    let (Cell::Json(outer), Cell::Json(parent)) = (batch.pairs[pair].value, parent) else { return None };
-    let (outer, parent) = (batch.text.stored(outer), batch.text.stored(parent));
+    let text_of = |pair: usize| json_of(batch.cell_value(batch.pairs[pair].value));
+    let pair = range(batch, row).rfind(|pair| text_of(*pair).as_ptr_range().contains(&parent.as_ptr()))?;
+    let outer = text_of(pair);
+
     let [b'{', members @ .., b'}'] = parent else { return None };
     let closing_brace = members.as_ptr_range().end.addr() - outer.as_ptr().addr();
     let mut buffer = Vec::with_capacity(outer.len() + name.len());
@@ -174,78 +122,4 @@ pub fn push_nested(batch: &mut Batch, row: usize, name: &str, value: Cell) -> Op
     buffer.extend_from_slice(&outer[closing_brace + 1..]);
     batch.pairs[pair].value = Cell::Json(batch.text.push(&buffer));
     Some(())
-}
-
-/// Removes every occurrence of a field from a row, top-level or nested.
-pub fn remove(batch: &mut Batch, row: usize, name: &str) {
-    let name = match name.strip_prefix(RECORD_PREFIX) {
-        Some(own) if find_exact(batch, row, name).is_none() => own,
-        _ => name,
-    };
-    retain(batch, row, |batch, pair| !has_key(batch, pair, name));
-    for dot in dots(name) {
-        for pair in range(batch, row) {
-            let Cell::Json(object) = batch.pairs[pair].value else { continue };
-            if !has_key(batch, pair, &name[..dot]) {
-                continue;
-            }
-            let mut rest = Vec::new();
-            if write_without(batch.text.stored(object), &name.as_bytes()[dot + 1..], &mut rest) {
-                batch.pairs[pair].value = Cell::Json(batch.text.push(&rest));
-            }
-        }
-    }
-}
-
-/// Writes an object without the member at `path`. Returns `false` if there is no such member.
-pub fn write_without(object: &[u8], path: &[u8], out: &mut Vec<u8>) -> bool {
-    let (mut removed, mut first) = (false, true);
-    out.push(b'{');
-    json::members(object, |m| {
-        let key = &*json::key_of(object, m);
-        if key == path {
-            removed = true;
-            return;
-        }
-        if !first {
-            out.push(b',');
-        }
-        first = false;
-        out.push(b'"');
-        out.extend_from_slice(&object[m.key.0..m.key.1]);
-        out.extend_from_slice(b"\":");
-        let value = &object[m.value.0..m.value.1];
-        let mark = out.len();
-        if m.kind == json::JsonType::Object && leads_into(path, key) {
-            if write_without(value, &path[key.len() + 1..], out) {
-                removed = true;
-                return;
-            }
-            out.truncate(mark);
-        }
-        out.extend_from_slice(value);
-    });
-    out.push(b'}');
-    removed
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn removing_a_member_keeps_the_rest_as_valid_json() {
-        let cases = [
-            (r#"{"a":1,"b":2}"#, "a", r#"{"b":2}"#),
-            (r#"{"a":1}"#, "a", "{}"),
-            (r#"{ "a" : {"b":[1,{}],"c":"x\"y"} , "d":null}"#, "a.b", r#"{"a":{"c":"x\"y"},"d":null}"#),
-            (r#"{"a.b":1,"a":{"b":2}}"#, "a.b", r#"{"a":{}}"#),
-        ];
-        for (object, path, expected) in cases {
-            let mut out = Vec::new();
-            assert!(write_without(object.as_bytes(), path.as_bytes(), &mut out), "{object}");
-            assert_eq!(String::from_utf8(out).unwrap(), expected, "{object} without {path}");
-        }
-        assert!(!write_without(br#"{"a":{"c":1}}"#, b"a.b", &mut Vec::new()));
-    }
 }

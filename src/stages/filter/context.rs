@@ -13,6 +13,7 @@ use super::{Filter, FilterScratch};
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, DropReason, EventKey, FlushReason, Nanos, Schema, StageState};
 use crate::skipping::PushdownHint;
+use crate::stages::watch::StepList;
 use crate::stages::{Map, Scan};
 
 /// Maximum buffered bytes per partition. The oldest events are dropped first.
@@ -73,11 +74,16 @@ impl Scan for ContextFilter {
         input.to_filtered()
     }
 
+    fn watch(&mut self, list: &mut StepList<'_>) {
+        self.filter.watch(list);
+    }
+
     fn new_state(&self) -> ContextState {
         ContextState::default()
     }
 
     fn apply(&self, state: &mut ContextState, batch: &mut Batch, _now: Nanos) {
+        self.filter.steps.observe(batch);
         let mut scratch = FilterScratch::default();
         // Events buffered from earlier batches precede all rows of this one.
         let mut flushed: Vec<Arc<OwnedEvent>> = Vec::new();

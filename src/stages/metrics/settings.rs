@@ -16,6 +16,7 @@ use crate::event::{Field, FieldType, SECOND, Schema, nanos};
 use crate::expr::field_refs::{self, FieldNames, check_field};
 use crate::metrics::{MetricType, histogram, is_label_name, is_metric_name};
 use crate::stages::Stage;
+use crate::stages::watch::{StepList, Steps};
 
 /// Counts events for metrics sinks. `metrics: tools` produces the [tool metrics](metrics.md#tool-calls) from the calls
 /// that `extract: tools` has found. If `mcpp_extract_coverage` is 0 for a signal, its series is absent, or too low if
@@ -158,6 +159,7 @@ pub fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
         tools: config.tools,
         labels,
         custom: config.own,
+        steps: Steps::default(),
         max_series: config.max_series.max(1),
         idle,
         every,
@@ -293,6 +295,19 @@ fn label_of(field: &str) -> String {
 }
 
 impl MeterSettings {
+    /// Watches the fields that the metric reads.
+    pub(super) fn watch(&self, at: usize, list: &mut StepList<'_>) -> Steps {
+        let at = at.to_string();
+        let mut steps = Steps::default();
+        if let Some(field) = &self.field {
+            steps.add(list.field(field, &["own", &at, "field"]));
+        }
+        if let Some(labels) = &self.labels {
+            steps.add(list.fields(labels, &["own", &at, "labels"]));
+        }
+        steps
+    }
+
     /// Reports unknown fields, non-numeric values and unsuitable labels.
     pub(super) fn check(&self, at: usize, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) {
         let at = at.to_string();

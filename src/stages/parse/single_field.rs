@@ -23,6 +23,7 @@ use crate::expr::json_builder::JsonBuilder;
 use crate::lexer::date_order::DateOrders;
 use crate::stages::fields::field_writer::FieldWriter;
 use crate::stages::fields::record_fields;
+use crate::stages::watch::{StepList, Steps};
 use crate::stages::{Scan, Stage};
 use crate::text::template::write_value;
 
@@ -43,6 +44,7 @@ struct FieldParse {
     parse: Parse,
     field: Field,
     target: ParseTarget,
+    steps: Steps,
 }
 
 /// The result for one value.
@@ -109,7 +111,7 @@ pub(super) fn build(
     {
         *rule = Arc::new(rule.without_built_in_fields());
     }
-    Some(Stage::Scan(Box::new(FieldParse { parse, field, target })))
+    Some(Stage::Scan(Box::new(FieldParse { parse, field, target, steps: Steps::default() })))
 }
 
 /// The scale of the levels in a partition's values.
@@ -156,6 +158,11 @@ impl Scan for FieldParse {
         schema
     }
 
+    fn watch(&mut self, list: &mut StepList<'_>) {
+        self.steps = list.field(self.field.name(), &["field"]);
+        self.parse.watch_format(list);
+    }
+
     fn new_state(&self) -> FieldScale {
         FieldScale::default()
     }
@@ -163,6 +170,7 @@ impl Scan for FieldParse {
     fn flush(&self, _state: &mut FieldScale, _batch: &mut Batch, _now: Nanos, _reason: FlushReason) {}
 
     fn apply(&self, state: &mut FieldScale, batch: &mut Batch, _now: Nanos) {
+        self.steps.observe(batch);
         let fields = match &self.target {
             ParseTarget::Event => &BUILT_IN[..],
             ParseTarget::Record => &[],
@@ -177,6 +185,7 @@ impl Scan for FieldParse {
             buffer: Vec::new(),
         };
         let name = self.field.name();
+        let mut has_matched = false;
         for row in 0..batch.rows.len() {
             if !batch.rows[row].alive() {
                 continue;
@@ -186,9 +195,13 @@ impl Scan for FieldParse {
                 work.buffer.clear();
                 write_value(value, &mut work.buffer);
                 let text = batch.text.push(&work.buffer);
-                batch.counts.unparsed += u64::from(work.parse(batch, row, text).is_none());
+                match work.parse(batch, row, text) {
+                    Some(()) => has_matched = true,
+                    None => batch.counts.unparsed += 1,
+                }
             }
         }
+        self.parse.matches.report(batch, self.field, |_| has_matched);
     }
 }
 

@@ -12,12 +12,14 @@ use aho_corasick::AhoCorasick;
 use regex::bytes::Regex;
 use ring::hmac;
 
+use crate::event::key_path::KeyPath;
 use crate::event::{Batch, Cell, Column, Field, Span, Value};
 use crate::masking::json_layout::{JsonLayout, JsonPlace, JsonScalar, ScalarKind};
-use crate::masking::mask::{self, COPY_MIN, SecretSpan, UnescapedLayers};
+use crate::masking::mask::{self, COPY_MIN, SecretSpan, UnescapedLayers, is_whole_word};
 use crate::masking::secret_patterns::find_matches;
 use crate::masking::secret_values::Mask;
-use crate::stages::fields::miss_watch::MissWatch;
+use crate::stages::fields::field_path::{BoundPath, FieldPath};
+use crate::stages::watch::{StepList, Steps};
 
 use super::text_if_invalid_json;
 
@@ -33,21 +35,22 @@ pub(super) enum Replacement {
 
 /// The values that the user has chosen.
 pub(super) struct ChosenValues {
-    fields: Vec<(Field, MissWatch)>,
+    fields: Vec<FieldPath>,
+    steps: Steps,
     patterns: Vec<Regex>,
     replacement: Replacement,
 }
 
 impl ChosenValues {
     pub(super) fn new(fields: &[String], patterns: Vec<Regex>, replacement: Replacement) -> ChosenValues {
-        let watch = |name: &String| {
-            let field = Field::named(name);
-            let warning = format!(
-                "`redact`: no event so far has the field `{name}`; check its name, and that `parse` comes first"
-            );
-            (field, MissWatch::new(field, warning))
-        };
-        ChosenValues { fields: fields.iter().map(watch).collect(), patterns, replacement }
+        let fields = fields.iter().map(|name| FieldPath::with_wildcards(name)).collect();
+        ChosenValues { fields, steps: Steps::default(), patterns, replacement }
+    }
+
+    pub(super) fn watch(&mut self, list: &mut StepList<'_>) {
+        for (at, path) in self.fields.iter().enumerate() {
+            self.steps.add(list.source(*path, list.settings.range_at(&["fields", &at.to_string()])));
+        }
     }
 
     /// The values of each row.
@@ -58,11 +61,10 @@ impl ChosenValues {
 
     /// Replaces the values that were found in this batch.
     pub(super) fn replace(&self, batch: &mut Batch, BatchValues(values): &BatchValues) {
-        for (field, watch) in &self.fields {
-            watch.observe(batch);
-            if let Some(Column::All(constant)) = batch.column(*field) {
-                let cells = batch.spread(&constant.clone());
-                batch.set_column(*field, Column::Sparse(cells));
+        self.steps.observe(batch);
+        for path in &self.fields {
+            for field in path.bind(batch).columns.into_iter().chain([path.field]) {
+                batch.spread_column(field);
             }
         }
         batch.counts.redacted += values.iter().map(|values| values.len() as u64).sum::<u64>();
@@ -130,35 +132,29 @@ impl EventValues<'_> {
     }
 }
 
-/// Whether a chosen value is replaced in this place.
-pub(super) fn is_whole_word(text: &[u8], range: &Range<usize>) -> bool {
-    let before = &text[..range.start];
-    let value = &text[range.clone()];
-    let after = &text[range.end..];
-    let joins = |a: Option<&u8>, b: Option<&u8>| {
-        a.is_some_and(u8::is_ascii_alphanumeric) && b.is_some_and(u8::is_ascii_alphanumeric)
-    };
-    let is_in_time = value.len() <= "2026".len()
-        && value.iter().all(u8::is_ascii_digit)
-        && (matches!(before, [.., b'0'..=b'9', b':' | b'.' | b'-'])
-            || matches!(after, [b':' | b'.' | b'-', b'0'..=b'9', ..]));
-    // The next layer has the text without this escape.
-    let is_in_escape = value.len() <= 2 && matches!(before.last(), Some(b'%' | b'\\'));
-
-    let follows_escape = matches!(before, [.., b'\\', b'n' | b'r' | b't'] | [.., b'%', _, _]);
-
-    (follows_escape || !joins(before.last(), value.first()))
-        && !joins(value.last(), after.first())
-        && !is_in_time
-        && !is_in_escape
-}
-
 /// Rewrites the texts of one batch.
 struct Rewriter<'a> {
     chosen: &'a ChosenValues,
+    fields: Vec<BoundPath>,
     layers: UnescapedLayers,
     /// The offset of the first new text in the side buffer.
     new_from: usize,
+}
+
+/// Adds a value's strings and numbers.
+fn add_scalars(value: Value<'_>, found: &mut Vec<SecretSpan>) {
+    match value {
+        Value::Text(text) => mask::all(text, false, found),
+        Value::Escaped(text) => mask::all(text, true, found),
+        Value::Int(number) => mask::all(number.to_string().as_bytes(), false, found),
+        Value::Float(number) => mask::all(number.to_string().as_bytes(), false, found),
+        Value::Json(json) => {
+            let mut members = Vec::new();
+            mask::all_values(json, &mut members);
+            members.iter().for_each(|member| mask::all(&member.plain, true, found));
+        }
+        _ => {}
+    }
 }
 
 /// A row's cells in the columns.
@@ -172,7 +168,12 @@ fn column_cells(batch: &Batch, row: usize) -> Vec<(Field, Cell)> {
 
 impl<'a> Rewriter<'a> {
     fn new(chosen: &'a ChosenValues, batch: &Batch) -> Rewriter<'a> {
-        Rewriter { chosen, layers: UnescapedLayers::default(), new_from: batch.text.side.len() }
+        Rewriter {
+            chosen,
+            fields: chosen.fields.iter().map(|path| path.bind(batch)).collect(),
+            layers: UnescapedLayers::default(),
+            new_from: batch.text.side.len(),
+        }
     }
 
     fn find_values(&mut self, batch: &Batch, row: usize) -> Vec<ChosenValue> {
@@ -182,25 +183,22 @@ impl<'a> Rewriter<'a> {
         }
 
         let mut found = Vec::new();
-        for (field, _) in &self.chosen.fields {
-            match batch.value(row, *field) {
-                Value::Text(text) => mask::all(text, false, &mut found),
-                Value::Escaped(text) => mask::all(text, true, &mut found),
-                Value::Int(number) => mask::all(number.to_string().as_bytes(), false, &mut found),
-                Value::Float(number) => mask::all(number.to_string().as_bytes(), false, &mut found),
-                Value::Json(json) => {
-                    let mut members = Vec::new();
-                    mask::all_values(json, &mut members);
-                    members.iter().for_each(|member| mask::all(&member.plain, true, &mut found));
-                }
-                _ => {}
-            }
+        for bound in &self.fields {
+            let path = &bound.path;
+            add_scalars(batch.value_named(row, path.field, path.name), &mut found);
+
+            // To mask too much is safer, so a name also covers the dotted keys beside an exact one.
+            let covered = KeyPath { text: bound.resolve(batch, row).path.text, ..path.as_written() };
+            bound.visit(batch, row, covered, &mut |covered| add_scalars(covered.value, &mut found));
         }
         // nginx writes `-` for no user.
         found.retain(|span| !span.plain.iter().all(|byte| byte.is_ascii_punctuation() || *byte == b' '));
         let mut values = Vec::from_iter(
             found.drain(..).map(|span| ChosenValue { text: span.plain, is_short_match: false }),
         );
+
+        let in_csv = Vec::from_iter(values.iter().filter_map(|value| mask::with_doubled_quotes(&value.text)));
+        values.extend(in_csv.into_iter().map(|text| ChosenValue { text, is_short_match: false }));
 
         if !self.chosen.patterns.is_empty() {
             let own = batch.record_fields(r).iter().map(|pair| pair.value);

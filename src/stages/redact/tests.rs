@@ -65,6 +65,8 @@ const SECRETS: &[&str] = &[
     "-----BEGIN PRIVATE KEY-----\\n«MIIEpAIBAAKCAQEA1234»\\n-----END PRIVATE KEY-----",
     "first\\n«sk-abcdefgh12345678ijkl»\\nnext",
     "token: «deadbeef»",
+    "postgres://app:«expired»@db",
+    "DB_PWD=«/abc/def» api_key=«/abc/def9»",
     "[(b'cookie', b'«theme=dark; sid=0f3a9c1be24d7765»')]",
     "sending cookie «sid=k3Jd9sLq0Zx7Wm2P»",
     "write command auth([ '«hunter26»' ])",
@@ -474,4 +476,21 @@ fn no_text_in_a_json_string_changes_the_other_fields() {
             prop_assert_eq!(&masked["others"], &others);
         }
     });
+}
+
+#[test]
+fn cells_and_pairs_are_masked_in_their_line_and_nothing_else() {
+    let csv = json!({ "csv": ["name", "password", "n"] });
+    let pairs = json!({ "pairs": { "separator": "|", "assign": ":" }, "multiline": "off" });
+    for (format, text) in [
+        (&csv, "«bob», «ab1»,7"),
+        (&csv, r#""«Ann ""Al"", Lee»","«sw""ordfish»",7"#),
+        (&pairs, "token:«abc123»|status:500|msg:failed"),
+    ] {
+        let (plain, masked) = marked(text);
+        let mut batch = batch(&[plain]);
+        apply(&stage("parse", format.clone()).unwrap(), &mut batch);
+        apply(&redact(json!({ "fields": ["name"] })), &mut batch);
+        assert_eq!(alive(&batch), [masked]);
+    }
 }

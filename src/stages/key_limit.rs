@@ -1,10 +1,11 @@
 //! Passes a limited number of events per key and interval. `throttle` configures the limit; for `dedupe` it is 1.
 
-use super::keyed_state::{EventInstant, KeyHasher, KeyedState, Retention};
+use super::fields::keyed_state::{EventInstant, KeyHasher, KeyedState, Retention};
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, DropReason, Field, FlushReason, Nanos, Schema};
 use crate::expr::field_refs::{self, FieldNames};
 use crate::stages::Scan;
+use crate::stages::watch::{StepList, Steps};
 
 /// The default interval in records.
 pub fn default_records() -> u64 {
@@ -32,6 +33,8 @@ pub struct KeyLimit {
     pub retention: Retention,
     /// Maximum number of keys per partition.
     pub max_keys: usize,
+    /// Empty until the plan watches the stage.
+    pub steps: Steps,
 }
 
 impl Scan for KeyLimit {
@@ -52,11 +55,16 @@ impl Scan for KeyLimit {
         input.to_filtered()
     }
 
+    fn watch(&mut self, list: &mut StepList<'_>) {
+        self.steps = list.fields(&self.names, &[self.setting]);
+    }
+
     fn new_state(&self) -> KeyedState {
         KeyedState::default()
     }
 
     fn apply(&self, state: &mut KeyedState, batch: &mut Batch, _now: Nanos) {
+        self.steps.observe(batch);
         let mut hasher = KeyHasher::new(&self.fields);
         let mut evicted = 0;
         for row in 0..batch.rows.len() {
