@@ -33,6 +33,7 @@ mod external_sort;
 mod failing_groups;
 mod fastmcp;
 mod faults;
+mod field_model;
 mod fields;
 mod file_ids;
 mod file_paths;

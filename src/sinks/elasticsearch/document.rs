@@ -14,8 +14,12 @@ use std::collections::HashSet;
 use std::sync::{LazyLock, OnceLock};
 
 use crate::event::field::KNOWN;
+use crate::event::key_path::{KeyPath, PathMatch};
 use crate::event::time::TimeWriter;
-use crate::event::{Batch, Cell, Event, EventId, Field, FieldType, NO_TIME, Nanos, Row, RowFlags, Value};
+use crate::event::{
+    Batch, Cell, Event, EventId, Field, FieldType, NO_TIME, Nanos, RecordField, Row, RowFlags, Value,
+};
+use crate::expr::json_edit::{JsonEdit, json_of, write_edited};
 use crate::lexer::short_text::PaddedText;
 use crate::output::beats;
 use crate::output::memo::Memo;
@@ -66,6 +70,8 @@ pub(super) struct EcsName {
     pub(super) name: &'static str,
     /// The built-in field that has this name in the document, and whose value it replaces.
     pub(super) replaces: Option<Field>,
+    /// Whether it is also written among the other fields.
+    pub(super) has_copy: bool,
 }
 
 /// The schema as a tree, built from the field table.
@@ -266,11 +272,14 @@ impl<'a> DocumentWriter<'a> {
         end_object(object, out);
     }
 
-    /// The event's values in the columns that are not built in.
+    /// The event's values in the columns that are not built in, and not written as an [`EcsName`] alone.
     #[inline(always)]
     fn stage_values(&self) -> impl Iterator<Item = (Field, Value<'a>)> + use<'a> {
         let Event { batch, index } = *self.event;
-        let columns = batch.columns().iter().filter(|(field, _)| field.known().is_none());
+        let ecs_names = self.ecs_names;
+        let columns = batch.columns().iter().filter(move |(field, _)| {
+            field.known().is_none() && ecs_names.iter().all(|named| named.has_copy || named.field != *field)
+        });
         let values = columns.map(move |(field, column)| (*field, batch.value_in(column, index as u32)));
         values.filter(|(_, value)| !matches!(value, Value::Missing))
     }
@@ -359,7 +368,7 @@ impl<'a> DocumentWriter<'a> {
 
     /// Writes the record's own fields; for duplicate keys the last wins. Members of [`RECORD`] are appended to `record`.
     fn write_record_fields(&mut self, format: DocumentFormat, out: &mut Vec<u8>, record: &mut Vec<u8>) {
-        if !self.keeps_all_keys() {
+        if self.ecs_names.iter().any(|named| !named.has_copy) || !self.keeps_all_keys() {
             let taken = Vec::from_iter(self.caches.taken.iter().map(|(field, _)| {
                 let mut name = DocumentField::new(sanitize_key(field.name()), format);
                 name.in_record |= format == DocumentFormat::Flat && self.is_ecs_name(*field);
@@ -453,8 +462,37 @@ impl<'a> DocumentWriter<'a> {
                 name
             };
             let out = if name.in_record { &mut *record } else { &mut *out };
-            self.write_member(&name.key, self.batch.cell_value(pair.value), out);
+            let mut buffer = Vec::new();
+            let value = self.without_ecs_names(pair, &mut buffer);
+            self.write_member(&name.key, value, out);
         }
+    }
+
+    /// A pair's value without the parts that are written as an [`EcsName`] alone.
+    fn without_ecs_names<'v>(&self, pair: &RecordField, buffer: &'v mut Vec<u8>) -> Value<'v>
+    where
+        'a: 'v,
+    {
+        let value = self.batch.cell_value(pair.value);
+        // If a column has the name, the record's value is another field.
+        let is_moved = |named: &&EcsName| {
+            !named.has_copy && self.batch.assigned_value(self.event.index, named.field) == Value::Missing
+        };
+        for named in self.ecs_names.iter().filter(is_moved) {
+            let json = if buffer.is_empty() { json_of(value) } else { buffer.as_slice() };
+            match KeyPath::to_value(named.name.as_bytes())
+                .match_member(self.batch.text.plain(pair.key, &mut Vec::new()), json)
+            {
+                PathMatch::Unrelated => {}
+                PathMatch::Covers { .. } => return Value::Missing,
+                PathMatch::Enters(rest) => {
+                    let mut edited = Vec::new();
+                    write_edited(json, rest, JsonEdit::Remove, &mut edited);
+                    *buffer = edited;
+                }
+            }
+        }
+        if buffer.is_empty() { value } else { Value::Json(buffer) }
     }
 
     /// Writes a member unless it has no value.
