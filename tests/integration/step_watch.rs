@@ -186,7 +186,8 @@ fn shipped_pipelines_warn_about_no_sample() {
                 println!("{} needs variables", pipeline.display());
                 break;
             };
-            if plan.watch.is_empty() {
+            // A topic has the JSON of an agent, and no server's own lines.
+            if plan.watch.is_empty() || plan.sources.iter().any(|source| source.kind == "kafka") {
                 break;
             }
 
