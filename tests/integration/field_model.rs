@@ -198,7 +198,7 @@ fn shaped(line: &str, stages: &str) -> Value {
             "sources: {{ in: {{ stdin: {{}} }} }}\nstages: [ parse: auto, {stages} ]\nsinks: {{ out: {{ console: {{ format: json }} }} }}"
         ),
     );
-    let mut event = mcpp(["run", "p.yaml"])
+    let mut event = mcpp(["run", "p.yaml", "--once"])
         .current_dir(dir.path())
         .stdin(format!("{line}\n"))
         .output()
