@@ -5,6 +5,7 @@
 """
 
 import fcntl
+import json
 import os
 import shutil
 import subprocess
@@ -115,8 +116,9 @@ def profile_options() -> list[str]:
 
     manifest = tomllib.loads((ROOT / "Cargo.toml").read_text())
     for package, profile in manifest["profile"]["dev"]["package"].items():
-        settings.append(f"package.{package}.opt-level={profile['opt-level']}")
-        settings.append(f"package.{package}.debug-assertions=false")
+        for key, value in profile.items():
+            settings.append(f'package."{package}".{key}={json.dumps(value)}')
+        settings.append(f'package."{package}".debug-assertions=false')
 
     return [f"--config=profile.dev.{setting}" for setting in settings]
 
