@@ -80,3 +80,8 @@
   literals: [JSESSIONID, jsessionid, PHPSESSID, t.sid]
   pattern: '(?i:jsessionid|phpsessid|connect\.sid)[''"]?[=:] ?[''"]?([\w%.:+/-]{16,})'
   example: ';jsessionid=[A-F0-9]{32}'
+
+- issuer: Cookies as objects
+  literals: [ookie(]
+  pattern: 'Cookie\([^()]{0,120}?\bvalue=[''"]([^''"]{8,})'
+  example: 'Cookie\(version=0, name=''sid'', value=''[a-z]{12}'''

@@ -20,6 +20,18 @@ static FAILURE: LazyLock<Regex> = LazyLock::new(|| {
         .expect("the pattern is valid")
 });
 
+/// The further words of which error codes are made: `access_denied`, `NoSuchKey`, `ECONNRESET`.
+static ERROR_CODE: LazyLock<Regex> = LazyLock::new(|| {
+    Regex::new("(?-u)^(?:Not?[A-Z]|E[A-Z_]+$)|(?i:^(?:un|bad|no_)|ed(?:$|_)|expired|time_?out|not_?found|limit|mismatch|pending|insufficient)")
+        .expect("the pattern is valid")
+});
+
+/// Words that start a sentence about a name: `is required`, `too short`.
+const OPENERS: &[&str] = &[
+    "a", "an", "the", "is", "are", "was", "has", "can", "may", "no", "not", "too", "bad", "to", "of", "in",
+    "on", "at", "for", "or", "and", "but", "if", "it", "use", "set",
+];
+
 /// The end of a clause whose object is the name, so that a cause follows: `failed to refresh the access `, `error getting `.
 static FAILED_ACTION: LazyLock<Regex> = LazyLock::new(|| {
     Regex::new("(?i-u)(?:(?: to|not|n't) [a-z]+| [a-z]+ing)(?: [a-z0-9]+){0,3} $")
@@ -37,8 +49,7 @@ pub fn is_prose(text: &[u8], name: &Range<usize>, kind: NameKind, rest: &[u8]) -
         && is_plain_word(second)
         && !is_among(second, &["for", "from", "on", "at", "user"]);
 
-    // Words this short are articles, verbs and the like: `is required`, `too short`. Also `must be longer`.
-    if is_phrase && (first.len() <= "too".len() || is_state(second) || is_among(second, &["be", "not"])) {
+    if is_phrase && (is_among(first, OPENERS) || is_state(second) || is_among(second, &["be", "not"])) {
         return true;
     }
 
@@ -60,7 +71,13 @@ pub fn is_prose(text: &[u8], name: &Range<usize>, kind: NameKind, rest: &[u8]) -
     // In `bad setting, api_key: swordfish`, a word is the value unless it names a failure itself.
     let expects_cause =
         is_subject || FAILED_ACTION.is_match(before) || FAILURE.is_match(first) || first.ends_with(b":");
-    is_phrase || is_in_failure && expects_cause && starts_cause(first)
+    if is_in_failure {
+        return is_phrase || expects_cause && starts_cause(first);
+    }
+
+    // `secret: swordfish is used` speaks of the value, and `token: signature is invalid` of a failure.
+    let is_about_value = is_among(second, &["is", "was"]) && !FAILURE.is_match(line) && !words.any(is_state);
+    is_phrase && !is_about_value
 }
 
 /// Whether a word may start the cause of an error: `oauth2:`, `401`, `[Errno`, `invalid_grant`, `ConnectError(…`.
@@ -77,7 +94,14 @@ fn starts_cause(word: &[u8]) -> bool {
             && (part.len() <= MAX_WORD_LEN || part[0].is_ascii_uppercase())
     });
 
-    word.ends_with(b":") || is_status || !name.is_empty() && is_identifier && !Evidence::Generated.is_in(name)
+    // A chosen key such as `my_app_key` is an identifier too.
+    let names_error = is_plain_word(name)
+        || word.contains(&b'(')
+        || FAILURE.is_match(name)
+        || ERROR_CODE.is_match(name)
+        || name.len() <= "HTTP".len() && !name.is_empty();
+
+    word.ends_with(b":") || is_status || is_identifier && names_error && !Evidence::Generated.is_in(name)
 }
 
 fn is_plain_word(word: &[u8]) -> bool {

@@ -105,6 +105,12 @@ fn is_reference(text: &[u8]) -> bool {
     GRAMMAR.reference.is_match(text) && !(text.starts_with(b"{") && has_value())
 }
 
+/// Whether a name is indented, in a list of arguments, or assigned with blanks. Elsewhere, `password=this.secret` is a value.
+fn is_laid_out_as_code(text: &[u8], name: &Range<usize>) -> bool {
+    matches!(text[..name.start], [.., b'(' | b'\t'] | [.., b' ' | b',' | b'{', b' '])
+        || matches!(text[name.end..], [b' ', b'=' | b':', ..] | [b'"' | b'\'' | b'\\', ..])
+}
+
 /// Whether a value that is assigned to a name is a secret.
 pub fn is_secret_value(name: &[u8], kind: NameKind, value: &[u8]) -> bool {
     let start = window(value, 0);
@@ -305,7 +311,9 @@ impl<'a> ValueSearch<'a> {
                     name.kind,
                     window(text, skip_any_scheme(text, &name.range, at)),
                 );
-            if is_sentence || name.kind != NameKind::Own && is_reference(rest) {
+            let may_refer = name.kind != NameKind::Own
+                && (rest.starts_with(b"{") || is_laid_out_as_code(text, &name.range));
+            if is_sentence || may_refer && is_reference(rest) {
                 return None;
             }
             if let Some(wrapper) = GRAMMAR.wrapper.find(rest) {
