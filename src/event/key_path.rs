@@ -61,25 +61,31 @@ impl<'a> KeyPath<'a> {
             return PathMatch::Unrelated;
         }
 
-        let mut path = self.text;
-        let mut len = 0;
+        let mut in_path = 0;
+        let mut in_key = 0;
         loop {
-            let wanted = first_part(path);
-            let found = first_part(&key[len..]);
-            if wanted != found && !(self.reach == PathReach::Wildcards && wanted == b"*") {
-                return PathMatch::Unrelated;
+            match (self.text.get(in_path), key.get(in_key)) {
+                (Some(b'*'), _) if self.has_wildcard_at(in_path) => {
+                    in_key += first_part(&key[in_key..]).len()
+                }
+                (Some(wanted), Some(found)) if wanted == found => in_key += 1,
+                (None, None) => return PathMatch::Covers { len: in_key },
+                (None, Some(b'.')) if self.reach >= PathReach::DottedKeys => {
+                    return PathMatch::Covers { len: in_key };
+                }
+                (Some(b'.'), None) => {
+                    return PathMatch::Enters(KeyPath { text: &self.text[in_path + 1..], ..self });
+                }
+                _ => return PathMatch::Unrelated,
             }
-
-            len += found.len();
-            let key_ends = len == key.len();
-            match path.get(wanted.len() + 1..) {
-                None if key_ends || self.reach >= PathReach::DottedKeys => return PathMatch::Covers { len },
-                None => return PathMatch::Unrelated,
-                Some(rest) if key_ends => return PathMatch::Enters(KeyPath { text: rest, ..self }),
-                Some(rest) => path = rest,
-            }
-            len += 1;
+            in_path += 1;
         }
+    }
+
+    fn has_wildcard_at(self, at: usize) -> bool {
+        self.reach == PathReach::Wildcards
+            && matches!(self.text[..at], [] | [.., b'.'])
+            && first_part(&self.text[at..]) == b"*"
     }
 
     /// Like [`KeyPath::match_key`], but enters only a value that can have members. `json` is the value, or empty for a

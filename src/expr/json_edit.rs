@@ -39,7 +39,8 @@ pub fn visit_member(path: KeyPath<'_>, key: &[u8], value: Value<'_>, visit: Visi
     }
 }
 
-fn visit_inside(path: KeyPath<'_>, text: &[u8], visit: Visitor<'_>) {
+/// Visits what a path covers inside an object or a list.
+pub fn visit_inside(path: KeyPath<'_>, text: &[u8], visit: Visitor<'_>) {
     for element in elements(Value::Json(text)).into_iter().flatten() {
         visit_inside(path, element, &mut |found| visit(CoveredValue { is_in_list: true, ..found }));
     }
@@ -84,9 +85,13 @@ pub fn write_edited(text: &[u8], path: KeyPath<'_>, edit: JsonEdit<'_>, out: &mu
     };
     out.push(b'{');
     json::members(text, |member| {
-        let key = json::key_of(text, member);
         let written_key = &text[member.key.0..member.key.1];
         let value = &text[member.value.0..member.value.1];
+        if new_key.is_none() && !path.may_match(written_key) {
+            return write_member(written_key, value, out);
+        }
+
+        let key = json::key_of(text, member);
         match path.match_member(&key, value) {
             PathMatch::Unrelated if new_key.as_deref() == Some(&key) => {}
             PathMatch::Unrelated => write_member(written_key, value, out),

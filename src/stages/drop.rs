@@ -6,7 +6,6 @@
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, Cell, Field, FieldDemand, NO_TIME, RowFlags, Schema};
 use crate::expr::field_refs::{self, FieldNames};
-use crate::expr::json_edit::JsonEdit;
 use crate::stages::fields::field_path::{BoundPath, FieldPath};
 use crate::stages::fields::labels;
 use crate::stages::watch::{LeftoverWatch, StepList, Steps};
@@ -120,7 +119,7 @@ fn remove_covered(batch: &mut Batch, row: usize, bound: &BoundPath, leftovers: O
         leftovers.note_path(batch, row, bound, Cell::Missing);
     }
     if found.covers_any() {
-        bound.edit(batch, row, found.path, JsonEdit::Remove);
+        bound.remove(batch, row, &found);
     } else if alias_target == Some(Field::LOGGER)
         && batch.has_raw_key(&batch.rows[row], bound.path.own_name())
     {

@@ -167,7 +167,9 @@ impl Map for Keep {
 /// What the names keep of one event. The buffers serve all rows of a batch.
 #[derive(Default)]
 struct KeptParts {
-    /// The paths whose values stay in their places.
+    /// The indexes of the pairs that are a name's only value.
+    pairs: Vec<usize>,
+    /// The other paths whose values stay in their places.
     paths: Vec<KeyPath<'static>>,
     /// The members of objects that become dotted keys.
     lifted: Vec<RecordField>,
@@ -185,9 +187,14 @@ enum Kept {
 
 impl KeptParts {
     fn find(&mut self, batch: &mut Batch, row: usize, names: &[BoundPath]) {
+        self.pairs.clear();
         self.paths.clear();
         for name in names {
             let found = name.resolve(batch, row);
+            if let Some(pair) = found.only_pair {
+                self.pairs.push(pair);
+                continue;
+            }
             if !found.covers_any() {
                 continue;
             }
@@ -216,6 +223,10 @@ impl KeptParts {
     /// Removes the rest of the record, and of these columns.
     fn remove_others(&mut self, batch: &mut Batch, row: usize, columns: &[Field]) {
         record_fields::retain(batch, row, |batch, pair| {
+            if self.pairs.contains(&pair) {
+                return true;
+            }
+
             let RecordField { key, value } = batch.pairs[pair];
             if !self.paths.iter().any(|path| path.may_match(batch.text.stored(key))) {
                 return false;

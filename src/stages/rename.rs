@@ -212,7 +212,8 @@ struct Move<'a> {
     writer: FieldWriter,
     /// The new name.
     key: Span,
-    /// The key of the old pair until it has the new name. That keeps its place in the record.
+    /// The key of the old pair until it has the new name, which keeps its place in the record. Only a pair with exactly the old
+    /// name gets it. That pair's value is always taken, and `try_put` then finds the pair by this span, not by its text.
     placeholder: Span,
     /// Whether the new name is one of the record's fields, and so can have dotted keys below it.
     is_into_record: bool,
@@ -261,6 +262,13 @@ impl TakenValues {
     /// Adds the values of one old name, for which `moved` lacks only the value. Returns whether there are any.
     fn read(&mut self, batch: &mut Batch, moved: MovedValue, one: &Move<'_>, found: &ResolvedPath) -> bool {
         let row = moved.row;
+        if let Some(pair) = found.only_pair
+            && !one.reads_assigned(found)
+        {
+            self.values.push(MovedValue { value: batch.pairs[pair].value, ..moved });
+            return true;
+        }
+
         self.buffer.clear();
         let single = one.single_value(batch, row, found);
         if single != Value::Missing || found.has_exact {
@@ -345,20 +353,26 @@ impl<'a> Move<'a> {
         record_fields::retain(batch, row, |batch, pair| !is_old(batch, pair));
     }
 
+    /// Whether the value is outside the record.
+    fn reads_assigned(&self, found: &ResolvedPath) -> bool {
+        found.is_assigned || self.rename.from.field.is_label()
+    }
+
     /// The value of exactly the old name. If `parse` has read that key as a built-in field, this is a copy of the field.
     fn single_value<'b>(&self, batch: &'b Batch, row: usize, found: &ResolvedPath) -> Value<'b> {
         let Rename { from, to, .. } = self.rename;
-        if found.is_assigned || from.field.is_label() {
+        if self.reads_assigned(found) {
             return batch.value_named(row, from.field, from.name);
         }
         if found.has_exact {
             return self.source.exact_value(batch, row, found.path);
         }
 
-        let read_as = if from.name == "log" && batch.has_consumed(&batch.rows[row], "log") {
-            Some(Field::MESSAGE)
-        } else {
-            from.field.alias_target().filter(|_| batch.has_raw_key(&batch.rows[row], from.own_name()))
+        let record = &batch.rows[row];
+        let read_as = match from.field.alias_target() {
+            _ if from.name == "log" && batch.has_consumed(record, "log") => Some(Field::MESSAGE),
+            Some(field) if batch.has_raw_key(record, from.own_name()) => Some(field),
+            _ => None,
         };
         if read_as.is_some_and(|field| field != to.field) {
             batch.value_named(row, from.field, from.name)
@@ -389,7 +403,7 @@ impl<'a> Move<'a> {
             if let Some(leftovers) = &self.rename.leftovers {
                 leftovers.note_path(batch, moved.row, target, moved.value);
             }
-            target.edit(batch, moved.row, found.path, JsonEdit::Remove);
+            target.remove(batch, moved.row, &found);
         }
     }
 

@@ -179,9 +179,12 @@ impl Assignment {
         let Some(field) = self.value.as_bare_field().filter(|field| input.get(*field).is_none()) else {
             return;
         };
-        let (word, path) = (field.name(), [self.key.as_str()]);
+        let word = field.name();
+        let path = [self.key.as_str()];
         let range = settings.range_at(&path);
-        if settings.range_in(&path, 0..1).start == range.start + 1 {
+
+        let has_yaml_quotes = settings.range_in(&path, 0..1).start == range.start + 1;
+        if has_yaml_quotes {
             let help = format!("write '\"{word}\"' for the text, or \"`{word}`\" for the field");
             diags.warning(
                 range,

@@ -45,9 +45,25 @@ pub struct ResolvedPath {
     pub has_dotted: bool,
     /// The elements of a list have it.
     pub has_listed: bool,
+    /// The index of the record's pair, if that has exactly the name and the path has no other value. An edit of the row
+    /// invalidates it.
+    pub only_pair: Option<usize>,
 }
 
 impl ResolvedPath {
+    /// Notes a value at the path, which may be a whole pair of the record.
+    #[inline]
+    fn add(&mut self, covered: CoveredValue<'_>, pair: Option<usize>) {
+        let is_first = !(self.has_exact || self.has_dotted || self.has_listed);
+        self.only_pair = if is_first && covered.below.is_empty() { pair } else { None };
+
+        match covered {
+            CoveredValue { is_in_list: true, .. } => self.has_listed = true,
+            CoveredValue { below: [], .. } => self.has_exact = true,
+            _ => self.has_dotted = true,
+        }
+    }
+
     /// Whether the path covers anything beside the field's assigned value.
     pub fn covers_any(&self) -> bool {
         self.has_exact || self.has_listed || self.has_dotted && !self.leaves_dotted()
@@ -168,14 +184,17 @@ impl BoundPath {
 
     /// Looks up one spelling of the path.
     pub fn resolve_as(&self, batch: &Batch, row: usize, path: KeyPath<'static>) -> ResolvedPath {
-        let is_assigned = batch.assigned_value(row, self.path.field) != Value::Missing;
-        let mut found =
-            ResolvedPath { path, is_assigned, has_exact: false, has_dotted: false, has_listed: false };
-        self.visit(batch, row, path, &mut |covered| match covered {
-            CoveredValue { is_in_list: true, .. } => found.has_listed = true,
-            CoveredValue { below: [], .. } => found.has_exact = true,
-            _ => found.has_dotted = true,
-        });
+        let is_assigned = !matches!(batch.assigned_value(row, self.path.field), Value::Missing);
+        let mut found = ResolvedPath {
+            path,
+            is_assigned,
+            has_exact: false,
+            has_dotted: false,
+            has_listed: false,
+            only_pair: None,
+        };
+        record_fields::visit(batch, row, path, |covered, pair| found.add(covered, pair));
+        self.visit_columns(batch, row, path, &mut |covered| found.add(covered, None));
 
         let is_read_by_parse = || {
             self.path.field.alias_target().is_some() && batch.has_value(row, self.path.field, self.path.name)
@@ -190,6 +209,7 @@ impl BoundPath {
     }
 
     /// Whether the record's key of this name is another field than the built-in one, as `record.level` is beside `level`.
+    #[inline]
     pub fn has_namesake(&self, batch: &Batch, row: usize, found: &ResolvedPath) -> bool {
         if !(self.path.is_reserved && found.is_assigned && found.has_exact) || self.path.is_literal() {
             return false;
@@ -202,7 +222,12 @@ impl BoundPath {
 
     /// Visits the values that a spelling of the path covers, except the field's assigned one.
     pub fn visit(&self, batch: &Batch, row: usize, path: KeyPath<'_>, visit: Visitor<'_>) {
-        record_fields::visit(batch, row, path, visit);
+        record_fields::visit(batch, row, path, |covered, _| visit(covered));
+        self.visit_columns(batch, row, path, visit);
+    }
+
+    #[inline(always)]
+    fn visit_columns(&self, batch: &Batch, row: usize, path: KeyPath<'_>, visit: Visitor<'_>) {
         for field in &self.columns {
             let value = batch.assigned_value(row, *field);
             if value != Value::Missing {
@@ -229,6 +254,15 @@ impl BoundPath {
         record_fields::edit(batch, row, path, edit);
         for field in &self.columns {
             edit_column(batch, row, *field, path, edit);
+        }
+    }
+
+    /// Removes the values that have just been found.
+    #[inline]
+    pub fn remove(&self, batch: &mut Batch, row: usize, found: &ResolvedPath) {
+        match found.only_pair {
+            Some(pair) => record_fields::remove_pair(batch, row, pair),
+            None => self.edit(batch, row, found.path, JsonEdit::Remove),
         }
     }
 

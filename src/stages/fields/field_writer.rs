@@ -72,7 +72,7 @@ impl FieldWriter {
         }
 
         if found.covers_any() {
-            self.target.edit(batch, row, found.path, JsonEdit::Remove);
+            self.target.remove(batch, row, &found);
         }
         if path.is_of_record() {
             record_fields::retain(batch, row, |batch, other| {

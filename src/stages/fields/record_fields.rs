@@ -1,13 +1,15 @@
 //! The store of a record's own fields: its pairs of key and value. [`FieldPath`](super::field_path::FieldPath) decides
 //! which of them a name means.
 
+use std::ops::Range;
+
 use crate::event::key_path::{KeyPath, PathMatch};
 use crate::event::{Batch, Cell, Field, RecordField, RowFlags, Value};
 use crate::expr::json_builder::JsonBuilder;
-use crate::expr::json_edit::{self, JsonEdit, Visitor, json_of};
+use crate::expr::json_edit::{self, CoveredValue, JsonEdit, json_of};
 
 /// The index range of a row's pairs.
-pub fn range(batch: &Batch, row: usize) -> std::ops::Range<usize> {
+pub fn range(batch: &Batch, row: usize) -> Range<usize> {
     let row = &batch.rows[row];
     let start = row.fields_start as usize;
     start..start + usize::from(row.fields_len)
@@ -19,44 +21,91 @@ pub fn has_key(batch: &Batch, pair: usize, name: &str) -> bool {
     batch.text.view().equals(batch.pairs[pair].key, name.as_bytes())
 }
 
-/// Whether a path may concern a pair. An export has the built-in `event.kind` as a pair, which `event` does not cover.
-#[inline(always)]
-fn may_concern(batch: &Batch, row: usize, pair: usize, path: KeyPath<'_>) -> bool {
-    let key = batch.text.stored(batch.pairs[pair].key);
-    path.may_match(key)
-        && !(batch.rows[row].flags.has(RowFlags::EXTRACTED)
+/// The first of these pairs of a row that a path covers or enters.
+fn find_related<'p>(
+    batch: &Batch,
+    row: usize,
+    pairs: Range<usize>,
+    path: KeyPath<'p>,
+) -> Option<(usize, PathMatch<'p>)> {
+    let text = batch.text.view();
+    let mut scratch = Vec::new();
+    for (at, pair) in batch.pairs[pairs.clone()].iter().enumerate() {
+        if !path.may_match(text.onwards(pair.key)) && !pair.key.is_empty() {
+            continue;
+        }
+
+        let key = batch.text.plain(pair.key, &mut scratch);
+        let json = match pair.value {
+            Cell::Json(span) => batch.text.stored(span),
+            _ => &[],
+        };
+        let found = path.match_member(key, json);
+
+        // An export has the built-in `event.kind` as a pair, which `event` does not cover.
+        let is_built_in = batch.rows[row].flags.has(RowFlags::EXTRACTED)
             && key == Field::EVENT_KIND.name().as_bytes()
-            && key != path.text)
+            && key != path.text;
+        if !matches!(found, PathMatch::Unrelated) && !is_built_in {
+            return Some((pairs.start + at, found));
+        }
+    }
+    None
 }
 
-/// Visits the values that a path covers, in the record's order.
-pub fn visit(batch: &Batch, row: usize, path: KeyPath<'_>, visit: Visitor<'_>) {
-    for pair in range(batch, row).filter(|pair| may_concern(batch, row, *pair, path)) {
-        let RecordField { key, value } = batch.pairs[pair];
-        json_edit::visit_member(path, batch.text.plain(key, &mut Vec::new()), batch.cell_value(value), visit);
+/// Visits the values that a path covers, in the record's order. One that is a whole pair comes with the pair's index.
+#[inline]
+pub fn visit(
+    batch: &Batch,
+    row: usize,
+    path: KeyPath<'_>,
+    mut visit: impl FnMut(CoveredValue<'_>, Option<usize>),
+) {
+    let mut rest = range(batch, row);
+    while let Some((pair, found)) = find_related(batch, row, rest.clone(), path) {
+        let value = batch.cell_value(batch.pairs[pair].value);
+        match found {
+            PathMatch::Unrelated => {}
+            PathMatch::Covers { len } => {
+                let mut scratch = Vec::new();
+                let below = &batch.text.plain(batch.pairs[pair].key, &mut scratch)[len..];
+                visit(CoveredValue { value, below, is_in_list: false }, Some(pair));
+            }
+            PathMatch::Enters(inner) => {
+                json_edit::visit_inside(inner, json_of(value), &mut |covered| visit(covered, None))
+            }
+        }
+        rest.start = pair + 1;
     }
 }
 
 /// Edits the members that a path covers inside the row's objects and lists. [`JsonEdit::Remove`] also removes pairs.
 pub fn edit(batch: &mut Batch, row: usize, path: KeyPath<'_>, edit: JsonEdit<'_>) {
-    retain(batch, row, |batch, pair| {
-        if !may_concern(batch, row, pair, path) {
-            return true;
-        }
-
-        let json = json_of(batch.cell_value(batch.pairs[pair].value));
-        match path.match_member(batch.text.plain(batch.pairs[pair].key, &mut Vec::new()), json) {
-            PathMatch::Unrelated => true,
-            PathMatch::Covers { .. } => !matches!(edit, JsonEdit::Remove),
-            PathMatch::Enters(rest) => {
-                let mut edited = Vec::with_capacity(json.len());
-                if json_edit::write_edited(json, rest, edit, &mut edited) {
-                    batch.pairs[pair].value = Cell::Json(batch.text.push(&edited));
-                }
-                true
+    let mut covered = Vec::new();
+    let mut rest = range(batch, row);
+    while let Some((pair, found)) = find_related(batch, row, rest.clone(), path) {
+        rest.start = pair + 1;
+        if let PathMatch::Enters(inner) = found {
+            let json = json_of(batch.cell_value(batch.pairs[pair].value));
+            let mut edited = Vec::with_capacity(json.len());
+            if json_edit::write_edited(json, inner, edit, &mut edited) {
+                batch.pairs[pair].value = Cell::Json(batch.text.push(&edited));
             }
+        } else {
+            covered.push(pair);
         }
-    });
+    }
+
+    if matches!(edit, JsonEdit::Remove) && !covered.is_empty() {
+        retain(batch, row, |_, pair| covered.binary_search(&pair).is_err());
+    }
+}
+
+/// Removes one of a row's pairs. The later ones move up.
+pub fn remove_pair(batch: &mut Batch, row: usize, pair: usize) {
+    let end = range(batch, row).end;
+    batch.pairs.copy_within(pair + 1..end, pair);
+    batch.rows[row].fields_len -= 1;
 }
 
 /// Removes the value with exactly this name, be it a pair or a member.

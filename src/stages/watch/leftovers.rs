@@ -182,7 +182,7 @@ fn is_in_message(message: &[u8], removed: &RemovedValue) -> bool {
     }
 
     // A short value, such as a status, counts only if its key is there too.
-    let is_short = value.len() < 3 || value.len() < 4 && value[0].is_ascii_digit();
+    let is_short = matches!(value, [] | [_] | [_, _] | [b'0'..=b'9', _, _]);
     let key = removed.name.rsplit('.').next().unwrap_or_default();
     if is_short && !["=", "\":"].iter().any(|sign| has_word(message, format!("{key}{sign}").as_bytes())) {
         return false;
