@@ -15,7 +15,12 @@ pub fn in_url(text: &[u8], at: usize) -> Option<Range<usize>> {
     let rest = &rest[..rest.iter().take(2048).position(word_end).unwrap_or(rest.len().min(2048))];
     let authority = rest.iter().position(|b| matches!(b, b'/' | b'?' | b'#')).unwrap_or(rest.len());
     let end = match memchr::memrchr(b'@', &rest[..authority]) {
-        Some(end) => end,
+        // A password with an unescaped `@` may have a `#` or a `?` too.
+        Some(end) => rest[end..]
+            .split(|b| matches!(b, b'/' | b'='))
+            .next()
+            .and_then(|host| memchr::memrchr(b'@', host))
+            .map_or(end, |last| end + last),
         None => {
             // A password with an unescaped `/`, unless a port follows the colon.
             let colon = memchr::memchr(b':', &rest[..authority])?;

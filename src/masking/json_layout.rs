@@ -4,6 +4,9 @@ use std::ops::Range;
 
 use crate::event::json;
 
+/// Most records have fewer keys and values.
+const USUAL_SCALARS: usize = 32;
+
 /// What a scalar is in its record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ScalarKind {
@@ -26,7 +29,7 @@ pub struct JsonScalar {
 
 /// The scalars of valid JSON that are not empty, in order.
 pub fn scalars(text: &[u8]) -> Vec<JsonScalar> {
-    let mut all = Vec::new();
+    let mut all = Vec::with_capacity(USUAL_SCALARS);
     let mut at = 0;
     while at < text.len() {
         match text[at] {
@@ -37,7 +40,9 @@ pub fn scalars(text: &[u8]) -> Vec<JsonScalar> {
                 } else {
                     ScalarKind::Text
                 };
-                all.extend((end - at > 2).then_some(JsonScalar { range: at + 1..end - 1, kind }));
+                if end - at > 2 {
+                    all.push(JsonScalar { range: at + 1..end - 1, kind });
+                }
                 at = end;
             }
             b'-' | b'0'..=b'9' => {

@@ -73,7 +73,7 @@ impl UnescapedLayers {
     ) {
         let mut escapes = has_escapes(stored);
         if !(escaped && escapes) {
-            f(stored, &|range| whole_escapes(stored, range));
+            f(stored, &|range| if escapes { whole_escapes(stored, range) } else { range.clone() });
         }
         for depth in 0..MAX_LAYERS {
             let UnescapedLayers { last, next } = self;
@@ -92,7 +92,7 @@ impl UnescapedLayers {
             }
             escapes = has_escapes(&next.bytes);
             f(&next.bytes, &|range| {
-                let range = whole_escapes(&next.bytes, range);
+                let range = if escapes { whole_escapes(&next.bytes, range) } else { range.clone() };
                 next.from[range.start].0 as usize..next.from[range.end - 1].1 as usize
             });
             std::mem::swap(last, next);

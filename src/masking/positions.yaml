@@ -2,8 +2,8 @@
 # match counts.
 
 - issuer: curl
-  literals: [' -u', ' -U', '''-u', '"-u', -user]
-  pattern: '\bcurl\b.*?[ ''"](?:-[uU]|--user|--proxy-user)[ =,''"\\]*[^\s:''"]*:([^\s''"\\$][^\s''"\\]*)'
+  literals: [' -u', ' -U', '''-u', '"-u', -user, 'curl -']
+  pattern: '\bcurl\b.*?[ ''"](?:-[sSkvfLiI]*[uU]|--user|--proxy-user)[ =,''"\\]*[^\s:''"]*:([^\s''"\\$][^\s''"\\]*)'
   example: 'curl -s (-u|--user) admin:[a-z]{8}'
 
 - issuer: curl, with a key as the user
@@ -22,8 +22,8 @@
   example: '(sshpass|docker login -u ci) -p [a-z]{8}'
 
 - issuer: Other clients
-  literals: [-cli, sqlcmd, mosquitto_, ldap]
-  pattern: '\b(?:(?:redis|valkey)-cli\b.*?[ ''"]-a|(?:sqlcmd|mosquitto_).*?[ ''"]-P|ldap[a-z]+ (?:.*? )?-w)[ ,''"\\]+([^\s''"\\$,-][^\s''"\\]*)'
+  literals: [-cli, sqlcmd, ipmitool, mosquitto_, ldap]
+  pattern: '\b(?:(?:redis|valkey)-cli\b.*?[ ''"]-a|(?:sqlcmd|mosquitto_|ipmitool).*?[ ''"]-P|ldap[a-z]+ (?:.*? )?-w)[ ,''"\\]+([^\s''"\\$,-][^\s''"\\]*)'
   example: '(redis-cli -h db -a|sqlcmd -U sa -P|ldapsearch -x -w) [a-z]{8}'
 
 - issuer: A password on standard input
@@ -85,3 +85,38 @@
   literals: [ookie(]
   pattern: 'Cookie\([^()]{0,120}?\bvalue=[''"]([^''"]{8,})'
   example: 'Cookie\(version=0, name=''sid'', value=''[a-z]{12}'''
+
+- issuer: Commands that take a user and then a password
+  literals: [mqctl, 'mc alias', ' LOGIN ']
+  pattern: '(?:rabbitmqctl (?:add_user|change_password|authenticate_user)|mc alias set \S+ http\S+|\b[A-Za-z]{1,4}[0-9]+ LOGIN) [^\s=:]+ [''"]?([^\s''"\\$]{6,})[''"]?(?:$|\n|")'
+  example: '(rabbitmqctl add_user|mc alias set s3 http://minio:9000|a001 LOGIN) app [a-z]{8}\n'
+
+- issuer: JSON Web Keys
+  literals: [kty]
+  pattern: '[''"](?:k|d|p|q|dp|dq|qi)[''"]: ?[''"]([\w-]{16,})'
+  example: '"kty":"oct","[kd]":"[a-z]{24}"'
+
+- issuer: Browser tools that type into a password field
+  literals: [element, lector]
+  pattern: '[''"](?:element|selector)[''"]: ?[''"][^"{}]{0,60}?[Pp]assword[^{}]{0,80}?[''"](?:text|value)[''"]: ?[''"]([^''"]+)'
+  example: '"element":"Password field","ref":"e5","text":"[a-z]{8}"'
+
+- issuer: The word for a password in other languages
+  literals: [nnwort, sswort, woord, seña, enha, 'passe:', 'passe :', ароль, 密码, 密碼, 密钥, パスワード, 비밀번호]
+  pattern: '(?u:ennwort|asswort|achtwoord|ontraseña|[Ss]enha|ot de passe|ароль|密码|密碼|密钥|パスワード|비밀번호)[''"]? ?(?u:[:=：]) ?[''"]?([\w!@#$%^&*+./-]*(?:[0-9]|[a-z][A-Z])[\w!@#$%^&*+./-]*|[a-z]{6,}$)'
+  example: '(Kennwort: |пароль=|密码：)[a-z]{8}[0-9]'
+
+- issuer: Samba, Windows shares, Vault, SNMP and FTP
+  literals: [smbclient, '/user:', unseal, snmp-, '"PASS ']
+  pattern: '(?:smbclient .*?-U ?[^\s%]+%|net use .*?/user:\S+ |operator unseal |snmp-server community |command.{0,40}"PASS )([^\s''"\\$/<-][^\s''"\\]*)'
+  example: '(smbclient //a/b -U ann%|net use Z: a /user:ann |vault operator unseal |snmp-server community )[a-z]{8}'
+
+- issuer: Links that sign a user in
+  literals: [-password/, d-reset/, gic-link/, y-email/]
+  pattern: '/(?:reset-password|password-reset|magic-link|verify-email)/([\w.-]{20,})'
+  example: 'https://shop/reset-password/[a-f0-9]{32}'
+
+- issuer: A wallet's recovery phrase
+  literals: [mnemonic, MNEMONIC, phrase]
+  pattern: '(?i:mnemonic|(?:seed|recovery)[ _]phrase)[''"]? ?[:=] ?[''"]?((?:[a-z]{3,8} ){11,23}[a-z]{3,8})'
+  example: 'mnemonic: ([a-z]{5} ){11}[a-z]{5}'

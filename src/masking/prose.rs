@@ -22,14 +22,14 @@ static FAILURE: LazyLock<Regex> = LazyLock::new(|| {
 
 /// The further words of which error codes are made: `access_denied`, `NoSuchKey`, `ECONNRESET`.
 static ERROR_CODE: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new("(?-u)^(?:Not?[A-Z]|E[A-Z_]+$)|(?i:^(?:un|bad|no_)|ed(?:$|_)|expired|time_?out|not_?found|limit|mismatch|pending|insufficient)")
-        .expect("the pattern is valid")
+    let words = "denied|expired|revoked|refused|rejected|exceeded|required|unauth|unavail|unknown|unsupp|insufficient|mismatch|pending";
+    Regex::new(&format!("(?-u)^(?:Not?[A-Z]|E[A-Z_]+$)|(?i:^(?:bad|no)_|^badreq|time_?out|not_?found|rate_?limit|too_?many|slow_?down|{words})")).expect("the pattern is valid")
 });
 
 /// Words that start a sentence about a name: `is required`, `too short`.
 const OPENERS: &[&str] = &[
     "a", "an", "the", "is", "are", "was", "has", "can", "may", "no", "not", "too", "bad", "to", "of", "in",
-    "on", "at", "for", "or", "and", "but", "if", "it", "use", "set",
+    "on", "at", "for", "or", "and", "but", "if", "it", "use", "set", "min", "max",
 ];
 
 /// The end of a clause whose object is the name, so that a cause follows: `failed to refresh the access `, `error getting `.
@@ -78,6 +78,13 @@ pub fn is_prose(text: &[u8], name: &Range<usize>, kind: NameKind, rest: &[u8]) -
     // `secret: swordfish is used` speaks of the value, and `token: signature is invalid` of a failure.
     let is_about_value = is_among(second, &["is", "was"]) && !FAILURE.is_match(line) && !words.any(is_state);
     is_phrase && !is_about_value
+}
+
+/// Whether a string is a validator's sentence about a field: `{"password":["is too short"]}`.
+pub fn is_complaint(text: &[u8]) -> bool {
+    ["is too ", "is invalid", "is required", "can't be ", "must be ", "This field "]
+        .iter()
+        .any(|start| text.starts_with(start.as_bytes()))
 }
 
 /// Whether a word may start the cause of an error: `oauth2:`, `401`, `[Errno`, `invalid_grant`, `ConnectError(…`.

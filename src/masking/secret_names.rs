@@ -51,6 +51,7 @@ pub const WEAK_WORDS: &[&str] = &[
     "psk",
     "hmac",
     "verifier",
+    "salt",
 ];
 
 /// Parameters that are secrets only in the query of an address.
@@ -214,8 +215,20 @@ const TAILS: &[&str] = &[
 ];
 
 /// Lower-case prefilter literals for the secret names that [`is_secret_key`] does not cover.
-pub const LITERALS: &[&str] =
-    &["pass", "pw", "pswd", "secret", "token", "authorization", "credential", "cookie", "sig", "jwt"];
+pub const LITERALS: &[&str] = &[
+    "pass",
+    "pw",
+    "pswd",
+    "secret",
+    "token",
+    "authorization",
+    "credential",
+    "cookie",
+    "sig",
+    "jwt",
+    "psk",
+    "masterauth",
+];
 
 /// Whether the word `key` is part of a secret name if it follows `before`, with any separators: `private.`, `API__`.
 pub fn is_secret_key(before: &[u8]) -> bool {
@@ -280,8 +293,12 @@ pub fn word_before(text: &[u8], at: usize) -> &[u8] {
 /// Judges a name in a text, together with the word before it: `API key`, `cache key`, `next page token`.
 pub fn kind_in_text(text: &[u8], range: &Range<usize>) -> Option<NameKind> {
     let name = &text[range.clone()];
-    // `go test` reports `--- PASS: TestLogin`.
-    if text[..range.end].ends_with(b"--- PASS") {
+    // `go test` reports `--- PASS: TestLogin`, and an ARN has `ACCOUNT:secret:NAME`.
+    let is_in_arn = name == b"secret"
+        && text[..range.start]
+            .last_chunk::<13>()
+            .is_some_and(|[account @ .., colon]| *colon == b':' && account.iter().all(u8::is_ascii_digit));
+    if is_in_arn || text[..range.end].ends_with(b"--- PASS") {
         return None;
     }
 
@@ -345,6 +362,8 @@ pub fn kind_of(name: &[u8]) -> Option<NameKind> {
         last,
         &[
             "requirepass",
+            "masterauth",
+            "psk",
             "storepass",
             "keypass",
             "dbpass",

@@ -114,7 +114,7 @@ impl SecretPatterns {
         let regex = |text: &str| Regex::new(text).expect("the built-in rules are regular expressions");
         SecretPatterns {
             literals: LiteralIndex::new(&literals),
-            schemes: regex(r#"(?i-u)\b(?:bearer|basic)[ :=+]+["']?([A-Za-z0-9._~+/=-]{8,})"#),
+            schemes: regex(r#"(?i-u)\b(?:bearer,?|basic)[ :=+]+["']?[A-Za-z0-9._~+/=-]{8,}"#),
             email: email.then(|| regex(r"(?-u)[A-Za-z0-9._%+-]+@(?:[A-Za-z0-9-]+\.)+[A-Za-z]{2,}")),
             searches_all: patterns.iter().any(|pattern| pattern.literals.is_empty()),
             patterns: patterns.into_iter().map(|pattern| pattern.regex).collect(),
@@ -242,15 +242,7 @@ impl SecretPatterns {
         known.chain(passwords).for_each(|range| f(range, Mask::Stars));
 
         if has_scheme {
-            for secret in self.schemes.captures_iter(text).filter_map(|groups| groups.get(1)) {
-                // A challenge has parameters in that place: `Bearer resource_metadata="…"`.
-                let name = secret.as_bytes().split(|byte| *byte == b'=').next().unwrap_or_default();
-                let is_parameter = name.len() < secret.len()
-                    && name.iter().all(|byte| byte.is_ascii_lowercase() || *byte == b'_');
-                if !is_parameter && !may_be_prose(secret.as_bytes()) {
-                    f(secret.range(), Mask::Stars);
-                }
-            }
+            self.schemes.find_iter(text).filter_map(after_scheme).for_each(|range| f(range, Mask::Stars));
         }
         if let Some(email) = self.email_rule(text) {
             email.find_iter(text).for_each(|hit| f(hit.range(), Mask::Stars));
@@ -263,6 +255,18 @@ impl SecretPatterns {
             find_matches(pattern, text, f);
         }
     }
+}
+
+/// The secret in a match of `Bearer …` or `Basic …`. A capture group would cost several times as much.
+fn after_scheme(found: regex::bytes::Match<'_>) -> Option<Range<usize>> {
+    let after_word = found.as_bytes().iter().skip_while(|byte| byte.is_ascii_alphabetic());
+    let len = after_word.skip_while(|byte| b" ,:=+\"'".contains(byte)).count();
+    let secret = &found.as_bytes()[found.len() - len..];
+
+    // A challenge has parameters in that place: `Bearer resource_metadata="…"`.
+    let name = secret.split(|byte| *byte == b'=').next().unwrap_or_default();
+    let is_parameter = name.len() < len && name.iter().all(|byte| byte.is_ascii_lowercase() || *byte == b'_');
+    (!is_parameter && !may_be_prose(secret)).then(|| found.end() - len..found.end())
 }
 
 /// The rule that a literal triggers in its context.

@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 use regex::bytes::Regex;
 
 use super::nearby_words::{NearbyWord, WordPlace, find_nearby, is_key};
-use super::prose::is_prose;
+use super::prose::{is_complaint, is_prose};
 use super::secret_names::{NameKind, is_in_sentence, names_login};
 use super::value_extent::{PrintedValue, end_of_header, is_quote, skip_spaces, starts_string};
 use super::value_shapes::{
@@ -46,6 +46,8 @@ struct Grammar {
     argument: Regex,
     /// The same for an XML element.
     element: Regex,
+    /// A colon and a version of three numbers.
+    version: Regex,
     /// The pairs of a `Cookie` header.
     cookies: Regex,
     /// A type or a constructor, up to the string or the bracket with its value.
@@ -64,13 +66,14 @@ static GRAMMAR: LazyLock<Grammar> = LazyLock::new(|| {
         assignment: regex(
             r#"^ (?:\\*["'`]){0,2} \]?
             (?: ,? \s* (?:\\*["'])? \w{0,9} [Vv]alue (?:\\*["'])? )?    # {name, value}
-            (?: :\x20str )? [\x20\t]* (?: => | := | ->\x20 | = | : | ;s:\d+: ) [\x20\t]*
+            (?: :\x20str )? [\x20\t]* (?: => | := | ->\x20 | = | : | ;s:\d+: | >>(?:,|\x20=>)\x20?<< ) [\x20\t]*
             (?: [|>]-?\n\s* | !!\w+\x20 | \[\](?:byte|uint8) )?          # YAML's blocks and tags, Go's bytes"#,
         ),
         argument: regex(r#"^ (?: \\*["'] ,? \s* | ,?[\x20\t]+ | , )"#),
         element: regex(
             r"^ (?: \x20[^<>]*[^<>/] | \x22 | </\w+> \s* <(?i:value|string) )? > \s* (?: <!\[CDATA\[ )?",
         ),
+        version: regex(r#"^ :v? \d{1,2} \. \d{1,3} \. \d{1,3} (?: [\s"'@] | $ )"#),
         cookies: regex(r#"^ (?:b?\\*["'])? (?: [\w.-]+ = [^\s;"'\\]* (?:;\x20?)? )+"#),
         wrapper: regex(
             r#"^ (?: (?: string\(\d+\) | \(string\)\x20\(len=\d+\) | String | \+ ) \x20?
@@ -336,10 +339,17 @@ impl<'a> ValueSearch<'a> {
         let text = self.text;
         let is_header = has_suffix(&text[name.range.clone()], "authorization");
         if starts_string(text, at) {
-            let value = PrintedValue::read(text, at).range;
+            let PrintedValue { range: value, after, .. } = PrintedValue::read(text, at);
             let start =
                 if is_header { skip_scheme(text, value.start, SCHEMES).min(value.end) } else { value.start };
-            return Some(self.report_value(name, start..value.end, report));
+            let end = self.report_value(name, start..value.end, report);
+
+            // A plan or a diff shows the new value too: `"old" -> "new"`.
+            let new = skip_spaces(text, text.len().min(after + " ->".len()));
+            if matches!(text[after..], [b' ', b'-' | b'=', b'>', ..]) && starts_string(text, new) {
+                return Some(self.report_value(name, PrintedValue::read(text, new).range, report));
+            }
+            return Some(end);
         }
 
         let parameters = if is_header { skip_scheme(text, at, LONG_SCHEMES) } else { at };
@@ -500,6 +510,7 @@ fn find_nested(text: &[u8], open: usize, report: Report<'_>) -> usize {
         let content = &text[value.range.clone()];
         let is_label = matches!(text.get(skip_spaces(text, at)), Some(b':' | b'=' | b'(' | b'{'));
         let evidence = match value.is_quoted {
+            true if is_complaint(content) => continue,
             true if is_label => continue,
             false if is_label || is_marker(content) || is_among(content, SCHEMES) => Evidence::Unusual,
             _ => Evidence::Any,
@@ -514,11 +525,17 @@ fn find_nested(text: &[u8], open: usize, report: Report<'_>) -> usize {
     at.min(text.len())
 }
 
-/// Whether a name before a colon is part of a longer one: of an ARN, of Python's `INFO:botocore.credentials:…`, or of
+/// Whether a name before a colon is part of a longer one: of Python's `INFO:botocore.credentials:…`, or of
 /// Playwright's `pw:api`.
 fn is_segment(text: &[u8], name: &Range<usize>) -> bool {
     match (&text[..name.start], &text[name.clone()]) {
-        (_, b"pw") | ([.., b'0'..=b'9', _, _, b':'], b"secret") => true,
+        (_, b"pw") => true,
+        // A package and its version.
+        (_, package)
+            if !package.ends_with(b"password") && GRAMMAR.version.is_match(window(text, name.end)) =>
+        {
+            true
+        }
         ([.., b':'], logger) => logger.contains(&b'.') && logger.ends_with(b"s"),
         _ => false,
     }

@@ -78,7 +78,7 @@ pub fn is_marker(word: &[u8]) -> bool {
 
 /// Whether a word describes a value, as `null` or `expired` do.
 pub fn is_state(word: &[u8]) -> bool {
-    is_among(word, LITERALS) || is_among(word, STATES)
+    word.len() < MIN_GENERATED_LEN && (is_among(word, LITERALS) || is_among(word, STATES))
 }
 
 /// Whether a value only stands for a secret: `null`, `[REDACTED]`, `<token>`, `${TOKEN}`, `%s`.
@@ -93,7 +93,9 @@ fn is_placeholder(value: &[u8]) -> bool {
         }
         [b'$', name @ ..] => is_among(name, &["token", "password", "secret"]),
         _ => {
-            let mut words = value.split(|byte| b"[]()*.:".contains(byte)).filter(|word| !word.is_empty());
+            let mut words = value
+                .split(|byte| matches!(byte, b'[' | b']' | b'(' | b')' | b'*' | b'.' | b':'))
+                .filter(|word| !word.is_empty());
             words.all(|word| is_state(word) || word.len() < value.len() && is_marker(word))
         }
     }
