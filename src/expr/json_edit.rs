@@ -93,7 +93,8 @@ pub fn write_edited(text: &[u8], path: KeyPath<'_>, edit: JsonEdit<'_>, out: &mu
 
         let key = json::key_of(text, member);
         match path.match_member(&key, value) {
-            PathMatch::Unrelated if new_key.as_deref() == Some(&key) => {}
+            PathMatch::Unrelated
+                if new_key.as_deref().is_some_and(|text| KeyPath { text, ..path }.covers(&key)) => {}
             PathMatch::Unrelated => write_member(written_key, value, out),
             PathMatch::Enters(rest) => {
                 write_member(written_key, b"", out);

@@ -3,7 +3,7 @@
 //! * All renames of a stage apply at once, so two fields can swap names.
 //! * A value that does not fit the new field's type keeps its old name and is counted as a type miss.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::config::{Diags, Settings};
 use crate::event::key_path::KeyPath;
@@ -63,7 +63,43 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
             leftovers: None,
         });
     }
+
+    // The elements of lists are edited first, which must not replace a value that another rename has yet to take.
+    let taken_later = Vec::from_iter(
+        renames.iter().filter(|rename| rename.in_elements.is_none()).map(|rename| rename.from.name),
+    );
+    for rename in renames.iter_mut().filter(|rename| taken_later.contains(&rename.to.name)) {
+        rename.in_elements = None;
+    }
+
+    warn_of_nested_names(&renames, settings, diags);
     Some(Stage::Map(Box::new(Renames(renames))))
+}
+
+/// Renames apply at once, so a name below another one of the stage is copied, or may be overwritten.
+fn warn_of_nested_names(renames: &[Rename], settings: &Settings<'_>, diags: &mut Diags) {
+    let names_of = |side: fn(&Rename) -> FieldPath| {
+        BTreeSet::from_iter(renames.iter().map(side).filter(|path| !path.is_literal()).map(|path| path.name))
+    };
+    let sources = names_of(|rename| rename.from);
+    let targets = names_of(|rename| rename.to);
+
+    for rename in renames {
+        for (name, others, effect) in [
+            (rename.from.name, &sources, "may keep a copy of it"),
+            (rename.to.name, &targets, "may overwrite it"),
+        ] {
+            if let Some(parent) = name.match_indices('.').find_map(|(dot, _)| others.get(&name[..dot])) {
+                let message = format!("`{name}` is below `{parent}`, whose rename {effect}");
+                diags.warning(
+                    settings.key_at(&[&rename.old]),
+                    message,
+                    "applies at the same time",
+                    Some("use two `rename` stages".to_owned()),
+                );
+            }
+        }
+    }
 }
 
 fn invalid_target_reason(name: &str) -> Option<&'static str> {
@@ -215,6 +251,8 @@ struct Move<'a> {
     /// The key of the old pair until it has the new name, which keeps its place in the record. Only a pair with exactly the old
     /// name gets it. That pair's value is always taken, and `try_put` then finds the pair by this span, not by its text.
     placeholder: Span,
+    /// The record's key for a value that does not fit: the old name, unless another rename takes that.
+    unfit_name: &'static str,
     /// Whether the new name is one of the record's fields, and so can have dotted keys below it.
     is_into_record: bool,
 }
@@ -336,6 +374,11 @@ impl<'a> Move<'a> {
             writer: FieldWriter::at(batch, *to),
             key: batch.text.push(to.name.as_bytes()),
             placeholder: batch.text.push(b"\0"),
+            unfit_name: if all.iter().any(|other| other.to.field == from.field) {
+                to.name
+            } else {
+                from.name
+            },
             is_into_record: to.field.known().is_none() && !to.field.is_label() && !has_column,
         }
     }
@@ -412,7 +455,7 @@ impl<'a> Move<'a> {
         let fits = self.try_put(batch, moved).is_some();
         if !fits {
             batch.counts.type_misses += 1;
-            let key = batch.text.push(self.rename.from.name.as_bytes());
+            let key = batch.text.push(self.unfit_name.as_bytes());
             record_fields::push(batch, moved.row, RecordField { key, value: moved.value });
         }
         fits
@@ -518,6 +561,19 @@ mod tests {
         apply(&stage("rename", json!({"env": "stage"})).unwrap(), &mut batch);
         assert_eq!([show(&batch, 0, "stage"), show(&batch, 1, "stage")], ["own", "prod"]);
         assert_eq!([show(&batch, 0, "env"), show(&batch, 1, "env")], ["-", "-"]);
+    }
+
+    #[test]
+    fn one_rename_does_not_lose_the_value_of_another() {
+        for (settings, line, expected) in [
+            (json!({"i.a": "i.b", "i.b": "z"}), r#"{"i":[{"a":1,"b":2}]}"#, "i=[{}] i.b=[1] z=[2]"),
+            (json!({"a": "level", "b": "a"}), r#"{"a":"zzz","b":2}"#, "a=2 level=zzz"),
+            (json!({"i.a": "i.b"}), r#"{"i":[{"a.x":1,"b.x":2}]}"#, r#"i=[{"b.x":1}]"#),
+        ] {
+            let mut batch = json_batch(&[line]);
+            apply(&stage("rename", settings).unwrap(), &mut batch);
+            assert_eq!(show_own(&batch, 0), expected);
+        }
     }
 
     #[test]
