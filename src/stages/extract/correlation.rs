@@ -11,6 +11,7 @@
 //!   [`ContainerCalls::ignores_own_lines`].
 //! * This module reads neither text nor clocks.
 
+mod end_verdict;
 pub mod lapse;
 pub mod responses;
 
@@ -27,6 +28,7 @@ use super::repetition::{Candidate, SentenceHistory};
 use super::tool_call::{
     CallOutcome, MAX_LINE_GAP, NAME_TIMEOUT, NAMELESS, RecordRef, SignalState, ToolCall, elapsed,
 };
+use end_verdict::{EndFacts, EndKind, SignalFacts, SignalVerdict};
 use lapse::Unclaimed;
 
 /// The timeout in records, used if neither the container engine nor the line provides a time.
@@ -333,103 +335,99 @@ impl ContainerCalls {
 
     fn on_end(&mut self, seen: &Observation, name: u32, record: &RecordRef) -> RecordOutcome {
         let bit = seen.format.bit();
-        let rank = seen.format.rank();
-        let mut outcome = RecordOutcome::uncounted(name);
-        let running = self.find_open(seen, name, record);
-        if (seen.weak || seen.vague && self.explicit_starts)
-            && let Some(CallSlot::Open(at)) = running
-            && self.open[at].start.formats & bit != 0
-        {
-            return outcome;
-        }
-        let found = running.or_else(|| self.find_finished(seen, name, record));
-        let paired = needs_id_match(seen);
-        if found.is_none() && seen.is_result {
-            self.defer_response(seen, record);
-            return outcome;
-        }
-        if found.is_none() && paired {
-            // A response to another request. It still shows that the server logs responses, including those to calls.
-            if seen.format == CallFormat::Rpc && seen.wording.direction() == Direction::Outbound {
-                self.end_formats |= bit;
-            }
-            return outcome;
-        }
-        self.end_formats |= bit;
-        let duration = seen.duration.or_else(|| match found {
-            Some(CallSlot::Open(at)) if paired => timestamp_duration(&self.open[at].place, record),
-            _ => None,
-        });
-        let mut call = match found {
-            Some(CallSlot::Open(at)) => self.open[at],
-            Some(CallSlot::Done(at)) => self.done[at],
-            None => ToolCall::new(*record, name),
+        let found = self.find_open(seen, name, record).or_else(|| self.find_finished(seen, name, record));
+        let facts = EndFacts {
+            has_call: found.is_some(),
+            has_own_start: matches!(found, Some(CallSlot::Open(at)) if self.open[at].start.formats & bit != 0),
+            is_doubtful: seen.weak || seen.vague && self.explicit_starts,
+            is_result: seen.is_result,
+            needs_request: needs_id_match(seen),
         };
-        let known = if name == NAMELESS { call.name } else { name };
-        let may_call = self.claim_signal(seen.format, CallSignal::Calls, known);
+
+        match facts.judge() {
+            EndKind::End => return self.end_call(seen, name, record, found),
+            EndKind::Remark => {}
+            EndKind::EarlyResult => self.defer_response(seen, record),
+            // It still shows that the server logs responses, including those to calls.
+            EndKind::OtherResponse => {
+                if seen.format == CallFormat::Rpc && seen.wording.direction() == Direction::Outbound {
+                    self.end_formats |= bit;
+                }
+            }
+        }
+        RecordOutcome::uncounted(name)
+    }
+
+    /// Applies an end to its call, or to a new one, and counts what no other line has.
+    fn end_call(
+        &mut self,
+        seen: &Observation,
+        name: u32,
+        record: &RecordRef,
+        found: Option<CallSlot>,
+    ) -> RecordOutcome {
+        let rank = seen.format.rank();
+        self.end_formats |= seen.format.bit();
+
+        let mut call = found.map_or_else(|| ToolCall::new(*record, name), |slot| *self.slot(slot));
+        let is_open = matches!(found, Some(CallSlot::Open(_)));
+        let tool = if name == NAMELESS { call.name } else { name };
+        let may_call = self.claim_signal(seen.format, CallSignal::Calls, tool);
         let best = if call.start.formats | call.ends == 0 { rank } else { call.best_rank() };
+
+        let mut duration = seen.duration;
+        if duration.is_none() && is_open && needs_id_match(seen) {
+            duration = timestamp_duration(&call.place, record);
+        }
         if seen.error.is_some()
-            && let Some(CallSlot::Open(_)) = found
+            && is_open
             && let Some(stub) = self.take_error(&call, seen, name, record)
         {
             call.name = stub.name;
             call.error = call.error.union(stub.error);
         }
-        let is_first_end = call.ends == 0 && !matches!(found, Some(CallSlot::Done(_)) if !call.stub);
-        let (is_first_error, is_first_duration) =
-            (call.error.formats & bit == 0, call.timing.formats & bit == 0);
         let class = seen.error.or(if call.stub { call.class } else { None });
+
+        let was_finished = matches!(found, Some(CallSlot::Done(_))) && !call.stub;
+        let of_call = SignalFacts {
+            is_counted: call.start.counted,
+            has_precedence: rank.min(best) <= self.best_rank_for(CallSignal::Calls, tool),
+            is_first_report: call.ends == 0 && !was_finished && rank <= best,
+        }
+        .judge();
+
         update_call(&mut call, seen, name, record);
-        call.ends |= bit;
-        call.wordings.end = seen.wording.key();
-        if call.id == 0 {
-            call.id = seen.id;
-        }
-        if call.parent == 0 {
-            call.parent = seen.parent;
-        }
-        if !call.start.counted && rank.min(best) <= self.best_rank_for(CallSignal::Calls, known) {
-            outcome.call = true;
-            call.start.counted = true;
-        }
+        call.note_end(seen);
+        call.start.counted |= of_call == SignalVerdict::Count;
         call.stub &= !call.start.counted;
-        if seen.has_outcome || class.is_some() {
-            let may_count = self.claim_signal(seen.format, CallSignal::Errors, known);
-            if let Some(class) = class {
-                outcome.error = (may_count && !call.error.counted).then_some(class);
-                call.error.counted |= outcome.error.is_some();
-                call.class = Some(class);
-                call.error.formats |= bit;
-            }
+        let of_error = self.report_outcome(seen, tool, class, &mut call);
+        let of_duration = self.report_duration(seen, tool, duration, &mut call);
+
+        let name_of_call = call.name;
+        let signals_with = |verdict| RecordOutcome {
+            call: of_call == verdict,
+            error: if of_error == verdict { class } else { None },
+            duration: if of_duration == verdict { duration } else { None },
+            ..RecordOutcome::uncounted(name_of_call)
+        };
+        let mut outcome = signals_with(SignalVerdict::Count);
+        if name == NAMELESS && !seen.inherits_name {
+            outcome.name = NAMELESS;
         }
-        if let Some(ns) = duration {
-            let may_count = self.claim_signal(seen.format, CallSignal::Durations, known);
-            outcome.duration = (may_count && !call.timing.counted).then_some(ns);
-            call.timing.counted |= outcome.duration.is_some();
-            call.duration = call.duration.or(Some(ns));
-            call.timing.formats |= bit;
-        }
-        outcome.name = if name == NAMELESS && !seen.inherits_name { NAMELESS } else { call.name };
-        // The line with the duration finishes the call. If no handler ran, no duration will follow.
-        let durations = self.best_rank_for(CallSignal::Durations, known);
-        let ran = !matches!(call.class, Some(ErrorClass::UnknownTool | ErrorClass::InvalidParams));
-        if call.start.counted && (durations == NO_FORMAT || durations == rank || !ran) {
+        if call.start.counted && !self.awaits_duration(&call, tool, rank) {
             outcome.finished = call.close();
         }
         if self.defer_until_named(seen, found, &call, record, &mut outcome) {
             return outcome;
         }
-        let is_missed = !call.start.counted && is_first_end && rank <= best;
-        let missed = RecordOutcome {
-            call: is_missed,
-            error: class.filter(|_| !call.error.counted && is_first_error),
-            duration: duration.filter(|_| !call.timing.counted && is_first_duration),
-            name: call.name,
-            finished: is_missed.then_some(call.class.map_or(CallOutcome::Success, CallOutcome::Failure)),
-        };
+
+        let mut missed = signals_with(SignalVerdict::PassOver);
         if missed.counts() {
+            missed.finished =
+                missed.call.then_some(call.class.map_or(CallOutcome::Success, CallOutcome::Failure));
             self.pass_over(seen.format, record, missed, false);
         }
+
         match found {
             Some(CallSlot::Open(at)) if call.start.counted || rank <= best => {
                 self.open.remove(at);
@@ -442,6 +440,49 @@ impl ContainerCalls {
             }
         }
         outcome
+    }
+
+    /// Notes an end's failure. A stated success also gives its format the precedence for failures.
+    #[inline]
+    fn report_outcome(
+        &mut self,
+        seen: &Observation,
+        tool: u32,
+        class: Option<ErrorClass>,
+        call: &mut ToolCall,
+    ) -> SignalVerdict {
+        let states_outcome = seen.has_outcome || class.is_some();
+        let has_precedence = states_outcome && self.claim_signal(seen.format, CallSignal::Errors, tool);
+        if class.is_none() {
+            return SignalVerdict::Ignore;
+        }
+
+        call.class = class;
+        call.error.report(seen.format, has_precedence)
+    }
+
+    #[inline]
+    fn report_duration(
+        &mut self,
+        seen: &Observation,
+        tool: u32,
+        duration: Option<i64>,
+        call: &mut ToolCall,
+    ) -> SignalVerdict {
+        if duration.is_none() {
+            return SignalVerdict::Ignore;
+        }
+
+        let has_precedence = self.claim_signal(seen.format, CallSignal::Durations, tool);
+        call.duration = call.duration.or(duration);
+        call.timing.report(seen.format, has_precedence)
+    }
+
+    /// Whether a line of another rank will bring the duration, and so finish the call. If no handler ran, none will.
+    fn awaits_duration(&self, call: &ToolCall, tool: u32, rank: u8) -> bool {
+        let durations = self.best_rank_for(CallSignal::Durations, tool);
+        let has_run = !matches!(call.class, Some(ErrorClass::UnknownTool | ErrorClass::InvalidParams));
+        has_run && durations != NO_FORMAT && durations != rank
     }
 
     /// Ends a call like a response, but does not show that responses are logged.
@@ -1074,6 +1115,17 @@ impl ContainerCalls {
 }
 
 impl ToolCall {
+    fn note_end(&mut self, seen: &Observation) {
+        self.ends |= seen.format.bit();
+        self.wordings.end = seen.wording.key();
+        if self.id == 0 {
+            self.id = seen.id;
+        }
+        if self.parent == 0 {
+            self.parent = seen.parent;
+        }
+    }
+
     /// Whether a named error line belongs to this call, which has just failed and is waiting for its name.
     fn is_unnamed_failure(&self, name: u32, record: &RecordRef) -> bool {
         self.unnamed.is_some()
