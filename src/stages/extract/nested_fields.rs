@@ -3,7 +3,7 @@
 //! * A path of known words, such as `mcp.request.tool_name`, describes a call.
 //! * Under any other path a tool's name may be the server's data, so the record must say that it is about a call.
 
-use crate::event::Value;
+use crate::event::{Value, json};
 
 use super::quotation::is_data_key;
 
@@ -61,6 +61,43 @@ fn is_scope(word: &[u8]) -> bool {
 /// Whether the members of an object with this key may describe the call. A span's fields recur on all its lines.
 pub fn may_describe_call(key: &[u8]) -> bool {
     !is_data_key(key) && !is_one_of(key, &["body", "error", "err", "exception", "span", "structuredcontent"])
+}
+
+/// Objects that may have a request's parameters.
+const PARAMETERS: &[&str] = &["params", "parameters", "data", "payload", "request", "call"];
+
+/// The tool's name in the first JSON object of a text: `{"method":"tools/call","data":{"name":"ship"}}`.
+pub fn name_beside_method(text: &[u8]) -> Option<Value<'_>> {
+    let object = &text[memchr::memchr(b'{', text)?..];
+    let has_method = matches!(
+        json::get_path(object, b"method"),
+        Value::Text(b"tools/call") | Value::Escaped(b"tools/call")
+    );
+
+    let mut found = None;
+    json::members(object, |member| {
+        let key = &object[member.key.0..member.key.1];
+        let inner = &object[member.value.0..member.value.1];
+        if found.is_some() || !inner.starts_with(b"{") {
+            return;
+        }
+
+        if has_method {
+            found = name_in_parameters(key, inner);
+        } else if is_scope(key) {
+            found = name_beside_method(inner);
+        }
+    });
+    found
+}
+
+/// A client or a user has a name too, but no arguments.
+fn name_in_parameters<'a>(key: &[u8], object: &'a [u8]) -> Option<Value<'a>> {
+    let has_arguments =
+        ["arguments", "args"].iter().any(|name| json::get_path(object, name.as_bytes()) != Value::Missing);
+    let name = json::get_path(object, b"name");
+    let is_text = matches!(name, Value::Text(_) | Value::Escaped(_));
+    (is_text && (has_arguments || is_one_of(key, PARAMETERS))).then_some(name)
 }
 
 /// A field with a dotted key.

@@ -8,7 +8,7 @@ use crate::lexer::ansi;
 use crate::lexer::literals::{self, LiteralSet};
 
 use super::duration::{self, DurationUnit};
-use super::nested_fields::NestedField;
+use super::nested_fields::{NestedField, name_beside_method};
 use super::observation::{
     CallFormat, CallPhase, NameEvidence, Observation, Observations, Wording, hash, is_name, wording,
 };
@@ -140,6 +140,12 @@ impl<'a> RecordFacts<'a> {
         }
         if facts.method && facts.tool.is_empty() {
             facts.add_field(b"tool", facts.param_name.unwrap_or(Value::Missing), &mut scratch);
+        }
+        if facts.method
+            && facts.tool.is_empty()
+            && let Some(name) = name_beside_method(record.raw())
+        {
+            facts.tool.extend_from_slice(plain(name, &mut scratch));
         }
         let is_nameless = facts.tool.is_empty() && (facts.name.is_none() || facts.logger);
         if is_nameless && !facts.params.is_empty() && is_nameless_call(prose_of(record.text)) {
