@@ -31,26 +31,32 @@ pub struct ClientEntry {
 }
 
 impl ClientEntry {
-    /// Parses a line that has exactly these members.
+    /// Parses a line that has these members, in any order and among any others. One with a message of its own is a server's.
     pub fn parse(line: &[u8]) -> Option<ClientEntry> {
-        let first = line.strip_prefix(b"{")?.trim_ascii_start();
-        let is_error = first.starts_with(b"\"error\"");
-        if !is_error && !first.starts_with(b"\"debug\"") {
+        if !line.starts_with(b"{") {
             return None;
         }
-        let (mut text, mut time, mut context, mut count) = (None, None, 0, 0);
+
+        let mut text = None;
+        let mut time = None;
+        let mut context = 0;
+        let mut has_message = false;
         let end = json::members(line, |member| {
             let value = (member.kind == JsonType::String).then(|| member.value.0 + 1..member.value.1 - 1);
             match &line[member.key.0..member.key.1] {
-                b"debug" | b"error" => text = value,
+                key @ (b"debug" | b"error") if text.is_none() => {
+                    text = value.map(|text| (key == b"error", text))
+                }
                 b"timestamp" => time = value,
                 b"sessionId" | b"cwd" => context += 1,
+                b"message" | b"msg" => has_message = true,
                 _ => {}
             }
-            count += 1;
         })?;
-        let is_exact = (context, count) == (2, 4) && end == line.trim_ascii_end().len();
-        is_exact.then_some(ClientEntry { is_error, text: text?, time: time? })
+
+        let (is_error, text) = text?;
+        let is_entry = context == 2 && !has_message && end == line.trim_ascii_end().len();
+        is_entry.then_some(ClientEntry { is_error, text, time: time? })
     }
 }
 

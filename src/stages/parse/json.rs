@@ -5,27 +5,28 @@
 //! * Among equally ranked keys, the first with a valid value is used. A member with an invalid value stays a field.
 
 mod escaped;
+mod export_members;
 mod exported;
 mod journal;
+mod member_use;
 mod nested;
 mod shape_cache;
 mod times;
 
+use member_use::{MemberUse, Ranks};
 use nested::{read_log, read_mongodb, read_properties, read_record};
 use shape_cache::ShapeCache;
 use times::{is_in_seconds, read_request_start, read_time};
 
 use crate::event::json::{self, JsonMember, JsonType};
-use crate::event::{Batch, Cell, ErrorClass, Identity, Level, Levels, RecordField, Row, Span, Text, Value};
+use crate::event::{Batch, Cell, Identity, Level, Levels, RecordField, Row, Span, Text, Value};
 
 use super::formats::LineTime;
 use super::level_scale::LevelScale;
 use crate::lexer::client_entry::ClientEntry;
-use crate::lexer::key_value::is_number;
 use crate::lexer::short_text::{BLOCK, is_utf8};
 use crate::lexer::timestamp::TimeReader;
-use crate::stages::fields::export_keys::is_export;
-use crate::stages::fields::key_aliases::{AMBIGUOUS_RANK, KeyRole, LETTER_RANK, role};
+use crate::stages::fields::key_aliases::{AMBIGUOUS_RANK, KeyRole, role};
 
 /// Parsed values that are stored in columns rather than in the row.
 #[derive(Clone, Copy, Debug, Default)]
@@ -114,11 +115,8 @@ impl JsonReader {
                 return None;
             }
             self.pick_members(text, span, source, &mut doc, &mut picked);
-            if doc.message.is_none()
-                && let Some(ClientEntry { is_error, text, .. }) = ClientEntry::parse(text)
-            {
-                (doc.message, picked.message) = (Some(span.slice(text.start, text.end).escaped(true)), 0);
-                doc.level = Some(if is_error { Level::Error } else { Level::Debug });
+            if !picked.has_usual_message {
+                self.read_client_entry(text, span, &mut doc, &mut picked);
             }
         }
         if picked.is_journal {
@@ -167,6 +165,24 @@ impl JsonReader {
         Some(doc)
     }
 
+    /// Takes the message and the level of a desktop client's entry.
+    fn read_client_entry(&self, text: &[u8], span: Span, doc: &mut JsonRecord, picked: &mut PickedMembers) {
+        if self.has_key(text, b"cwd")
+            && let Some(entry) = ClientEntry::parse(text)
+            && let Some(at) = self.members.iter().position(|(m, _)| m.value.0 + 1 == entry.text.start)
+        {
+            doc.message = Some(span.slice(entry.text.start, entry.text.end).escaped(true));
+            doc.level = doc.level.or(Some(if entry.is_error { Level::Error } else { Level::Debug }));
+            picked.message = at as u32;
+        }
+    }
+
+    #[inline]
+    fn has_key(&self, text: &[u8], key: &[u8]) -> bool {
+        self.members.iter().any(|(m, _)| text[m.key.0..m.key.1] == *key)
+    }
+
+    /// Gives each part of the record the best member that has a valid value for it.
     fn pick_members(
         &mut self,
         text: &[u8],
@@ -175,124 +191,86 @@ impl JsonReader {
         doc: &mut JsonRecord,
         picked: &mut PickedMembers,
     ) {
-        let (mut time, mut level, mut message, mut logger) = (u8::MAX, u8::MAX, u8::MAX, u8::MAX);
-        let (mut name, mut family) = (None, 0);
-        let mut origin = [None; 4];
-        let mut tool = [None; 4];
-        let mut quoted_duration = None;
+        let mut ranks = Ranks::default();
+        let mut name = None;
+        let mut family_marks = 0;
+        let mut has_export_keys = false;
+
         for (at, (m, role)) in self.members.iter().enumerate() {
             let Some(role) = *role else { continue };
             let at = at as u32;
-            match role {
-                KeyRole::Time(rank) if rank < time && (rank < LETTER_RANK || m.kind == JsonType::String) => {
-                    if let Some(found) = read_time(text, m, &mut self.iso) {
-                        (time, doc.time, picked.time) = (rank, Some(found), at);
-                        doc.in_seconds = is_in_seconds(&text[m.value.0..m.value.1]);
-                    }
+            match MemberUse::of(role, m.kind, &ranks) {
+                MemberUse::Time(rank) => {
+                    let Some(time) = read_time(text, m, &mut self.iso) else { continue };
+                    ranks.time = Some(rank);
+                    picked.time = at;
+                    doc.time = Some(time);
+                    doc.in_seconds = is_in_seconds(&text[m.value.0..m.value.1]);
                 }
-                KeyRole::Level(rank)
-                    if rank < level && (rank < LETTER_RANK || m.kind == JsonType::String) =>
-                {
-                    if let Some((found, level_member)) = read_level(text, m, self.scale) {
-                        (level, doc.level, picked.level) = (rank, Some(found), at);
-                        doc.extra.level_text = scalar(span, level_member);
-                    }
+                MemberUse::Level(rank) => {
+                    let Some((level, word)) = read_level(text, m, self.scale) else { continue };
+                    ranks.level = Some(rank);
+                    picked.level = at;
+                    doc.level = Some(level);
+                    doc.extra.level_text = scalar(span, word);
                 }
-                KeyRole::Message(rank)
-                    if rank < message
-                        && m.kind != JsonType::Null
-                        && (rank < 3 || m.kind == JsonType::String) =>
-                {
-                    (message, doc.message, picked.message) = (rank, Some(scalar(span, *m)), at);
+                MemberUse::Message(rank) => {
+                    ranks.message = Some(rank);
+                    picked.message = at;
+                    doc.message = Some(scalar(span, *m));
                 }
-                KeyRole::Logger(rank) if rank < logger && has_text(m) => {
-                    (logger, doc.extra.logger, picked.logger) = (rank, scalar(span, *m), at);
+                MemberUse::Logger(rank) if has_text(m) => {
+                    ranks.logger = Some(rank);
+                    picked.logger = at;
+                    doc.extra.logger = scalar(span, *m);
                 }
-                KeyRole::Name if m.kind == JsonType::String => name = Some((*m, at)),
-                KeyRole::Family => family += 1,
-                KeyRole::Log if m.kind == JsonType::String && message > 5 => {
-                    (message, doc.message, picked.message) = (5, Some(scalar(span, *m)), at);
+                MemberUse::Name => name = Some(at),
+                MemberUse::FamilyMark => family_marks += 1,
+                MemberUse::LogObject => {
+                    read_log(text, span, *m, &mut self.inner, &mut self.iso, self.scale, doc)
                 }
-                KeyRole::Log if m.kind == JsonType::Object => {
-                    read_log(text, span, *m, &mut self.inner, &mut self.iso, self.scale, doc);
-                }
-                KeyRole::Properties if m.kind == JsonType::Object => read_properties(text, span, *m, doc),
-                KeyRole::Fields if m.kind == JsonType::Object => picked.fields = at,
-                KeyRole::Record if m.kind == JsonType::Object => picked.record = at,
-                KeyRole::Deployment if has_text(m) => origin[0] = Some((*m, at)),
-                KeyRole::Template if has_text(m) => origin[1] = Some((*m, at)),
-                KeyRole::Container if has_text(m) => origin[2] = Some((*m, at)),
-                KeyRole::Stream if matches!(&text[m.value.0..m.value.1], b"\"stdout\"" | b"\"stderr\"") => {
-                    origin[3] = Some((*m, at));
-                }
-                KeyRole::Tool if m.kind == JsonType::String => tool[0] = Some((*m, at)),
-                KeyRole::ToolCall if m.kind == JsonType::Bool => tool[1] = Some((*m, at)),
-                KeyRole::ToolError if m.kind == JsonType::String => tool[2] = Some((*m, at)),
-                KeyRole::ToolDuration if m.kind == JsonType::Number => tool[3] = Some((*m, at)),
-                KeyRole::ToolDuration if m.kind == JsonType::String => quoted_duration = Some((*m, at)),
-                _ => {}
+                MemberUse::Properties => read_properties(text, span, *m, doc),
+                MemberUse::Fields => picked.fields = at,
+                MemberUse::Record => picked.record = at,
+                MemberUse::ExportKey => has_export_keys = true,
+                MemberUse::Logger(_) | MemberUse::Field => {}
             }
         }
+
         // `event` is structlog's message only if the record also has a time or level.
-        if (AMBIGUOUS_RANK..u8::MAX).contains(&message) && doc.time.is_none() && doc.level.is_none() {
+        picked.has_usual_message = ranks.message.is_some_and(|rank| rank < AMBIGUOUS_RANK);
+        if ranks.message >= Some(AMBIGUOUS_RANK) && doc.time.is_none() && doc.level.is_none() {
             doc.message = None;
             picked.message = u32::MAX;
         }
-        if logger == u8::MAX
-            && let Some((m, at)) = name
-            && (family >= 2 || picked.has_python_level(&self.members, text))
+        if ranks.logger.is_none()
+            && let Some(at) = name
+            && (family_marks >= 2 || picked.has_python_level(&self.members, text))
         {
-            doc.extra.logger = scalar(span, m);
+            doc.extra.logger = scalar(span, self.members[at as usize].0);
             picked.logger = at;
         }
+
+        self.read_dialects(text, span, doc, picked);
+        if has_export_keys {
+            self.read_export_keys(text, span, source, ranks, doc, picked);
+        }
+    }
+
+    /// Completes the records of programs that have conventions of their own.
+    #[inline(always)]
+    fn read_dialects(&mut self, text: &[u8], span: Span, doc: &mut JsonRecord, picked: &mut PickedMembers) {
         let key = |at: u32| self.members.get(at as usize).map(|(m, _)| &text[m.key.0..m.key.1]);
         picked.is_journal = key(picked.message) == Some(b"MESSAGE");
+
         // Serilog's compact format omits the level Information.
-        if doc.level.is_none()
-            && key(picked.time) == Some(b"@t")
-            && !self.members.iter().any(|(m, _)| &text[m.key.0..m.key.1] == b"@l")
-        {
-            (doc.level, picked.implied_level) = (Some(Level::Info), Some(Level::Info));
+        if doc.level.is_none() && key(picked.time) == Some(b"@t") && !self.has_key(text, b"@l") {
+            picked.implied_level = Some(Level::Info);
+            doc.level = picked.implied_level;
         }
         if doc.time.is_none() {
             read_mongodb(text, span, &self.members, doc, picked);
             doc.time = doc.time.or_else(|| read_request_start(text, &self.members, &mut self.iso));
-        }
-        let export_markers = origin.iter().chain(&tool[..1]);
-        doc.exported =
-            export_markers.flatten().next().is_some() && is_export(text, &self.members, source.is_file);
-        // Another tool may have reordered the keys of an export.
-        let named = origin[0].is_some() || (origin[2].is_some() && origin[3].is_some());
-        if !source.has_container && (doc.exported || named && time == 0 && message == 0) {
-            let mut spans = [Span::EMPTY; 4];
-            for (index, found) in origin.iter().enumerate() {
-                if let Some((m, at)) = found {
-                    spans[index] = scalar(span, *m);
-                    picked.origin[index] = *at;
-                }
-            }
-            doc.origin = Some(spans);
-        }
-        let is_class = |m: JsonMember| ErrorClass::parse(&text[m.value.0 + 1..m.value.1 - 1]).is_some();
-        let failed = tool[2].is_some_and(|(m, _)| doc.origin.is_some() || is_class(m));
-        if tool[1].is_some() || tool[3].is_some() || failed || doc.exported && tool[0].is_some() {
-            doc.exported = true;
-            // A tool that has rewritten the export may have quoted its numbers.
-            let unquoted = quoted_duration
-                .map(|(m, at)| (JsonMember { value: (m.value.0 + 1, m.value.1 - 1), ..m }, at));
-            tool[3] = tool[3].or(unquoted.filter(|(m, _)| is_number(&text[m.value.0..m.value.1])));
-            let mut cells = [Cell::Missing; 4];
-            for (index, found) in tool.iter().enumerate() {
-                let Some((m, at)) = found else { continue };
-                let value = &text[m.value.0..m.value.1];
-                cells[index] = match index {
-                    1 => Cell::Bool(value == b"true"),
-                    3 => duration_of_milliseconds(value),
-                    _ => Cell::Text(scalar(span, *m)),
-                };
-                picked.tool[index] = *at;
-            }
-            (self.tool, doc.extra.tool) = (cells, true);
         }
     }
 
@@ -368,6 +346,9 @@ struct PickedMembers {
     is_journal: bool,
     fields: u32,
     record: u32,
+    /// The message's key has no other meaning.
+    has_usual_message: bool,
+    /// The members that an export's origin and call were read from.
     origin: [u32; 4],
     tool: [u32; 4],
 }
@@ -384,6 +365,7 @@ impl Default for PickedMembers {
             is_journal: false,
             fields: none,
             record: none,
+            has_usual_message: false,
             origin: [none; 4],
             tool: [none; 4],
         }
