@@ -155,6 +155,12 @@ impl Row {
         if falls_back { self.engine_time } else { self.timestamp }
     }
 
+    /// The stream that ids are derived from.
+    #[inline]
+    pub fn source_stream(&self) -> OutputStream {
+        if self.flags.has(RowFlags::STREAM_OF_ENVELOPE) { OutputStream::None } else { self.stream }
+    }
+
     /// The value of `stream`.
     #[inline]
     pub fn written_stream(&self) -> Option<&'static str> {

@@ -46,6 +46,12 @@ pub struct BatchCounts {
     pub emitted: u64,
     /// Records joined into another record's event.
     pub joined: u64,
+    /// Runs of blank lines between records. Each is also among the dropped events.
+    pub blank: u64,
+    /// The records read that are further lines of an export's row.
+    pub inner_lines: u64,
+    /// Those of them that were joined.
+    pub inner_joined: u64,
     /// Dropped events, by [`DropReason`].
     pub dropped: [u64; DropReason::ALL.len()],
     /// Lines that match no log format; kept as text.
@@ -86,6 +92,9 @@ impl BatchCounts {
         self.replayed += other.replayed;
         self.emitted += other.emitted;
         self.joined += other.joined;
+        self.blank += other.blank;
+        self.inner_lines += other.inner_lines;
+        self.inner_joined += other.inner_joined;
         for (mine, theirs) in self.dropped.iter_mut().zip(other.dropped) {
             *mine += theirs;
         }

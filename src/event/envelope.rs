@@ -16,6 +16,10 @@ use super::{Batch, Cell, Field, RecordField, Row, RowFlags, SharedOrigin, Value,
 /// The envelope of a line that continues the record before it.
 pub const CONTINUATION: &str = "{}";
 
+/// The envelope of a further line of a row that has no level, which the multiline rules may give a record of its own. Its
+/// member is null, and so no field.
+pub const FURTHER_LINE: &str = r#"{"@further":null}"#;
+
 /// The member of an envelope with the renamed members of an export's record.
 pub const EXPORT_MEMBERS: &str = "@export";
 

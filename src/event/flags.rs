@@ -2,7 +2,7 @@
 
 /// Boolean properties of a row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct RowFlags(u16);
+pub struct RowFlags(u32);
 
 impl RowFlags {
     /// Dropped by a filter or another stage; encoders skip it.
@@ -37,14 +37,16 @@ impl RowFlags {
     pub const SEARCHED_WHOLE: RowFlags = RowFlags(1 << 14);
     /// The line has no level, so the row has that of its envelope, which may only stand for the stream.
     pub const LEVEL_OF_ENVELOPE: RowFlags = RowFlags(1 << 15);
+    /// `parse` has taken the stream from a field of the envelope. Like other fields, it is no part of the id.
+    pub const STREAM_OF_ENVELOPE: RowFlags = RowFlags(1 << 16);
 
     /// The raw bits, for serialisation.
-    pub fn bits(self) -> u16 {
+    pub fn bits(self) -> u32 {
         self.0
     }
 
     /// From [`RowFlags::bits`].
-    pub fn from_bits(bits: u16) -> RowFlags {
+    pub fn from_bits(bits: u32) -> RowFlags {
         RowFlags(bits)
     }
 

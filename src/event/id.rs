@@ -32,7 +32,7 @@ impl EventId {
             Identity::Container => row.engine_time,
             Identity::File | Identity::Stream | Identity::Content | Identity::Record => 0,
         };
-        input[21] = row.stream as u8;
+        input[21] = row.source_stream() as u8;
         input[22..30].copy_from_slice(&time.to_le_bytes());
         input[30..38].copy_from_slice(&row.position.to_le_bytes());
         input[38..42].copy_from_slice(&row.records.to_le_bytes());

@@ -96,6 +96,8 @@ pub struct SharedOrigin {
     pub envelope: String,
     /// The kind of log that the line was taken from. No literal search decides about such lines.
     pub wrapping: Option<Wrapping>,
+    /// For one of several files whose names differ only by a date: the name without it. It is never saved.
+    pub undated_name: Option<String>,
 }
 
 /// A log that holds the lines of servers among other things.
@@ -111,7 +113,7 @@ pub enum Wrapping {
     /// A record in which `parse` has found a line by its content. The envelope is its whole text.
     Inferred {
         /// The index of the layout in the stage's state.
-        layout: u8,
+        layout: u16,
         /// A hash of the envelope's fields that tell the writers of one server's lines apart.
         writer: u32,
     },
@@ -184,4 +186,11 @@ pub struct PartitionId {
     pub identity: Identity,
     /// Default origin, for lines that name no other.
     pub origin: Arc<SharedOrigin>,
+}
+
+impl PartitionId {
+    /// The server of the records that name none.
+    pub fn server_name(&self) -> &str {
+        self.origin.undated_name.as_deref().unwrap_or(&self.name)
+    }
 }

@@ -14,6 +14,7 @@ mod fields;
 mod files;
 mod inference;
 mod layouts;
+mod listed_records;
 mod parts;
 mod pieces;
 mod record;
@@ -34,8 +35,8 @@ use crate::telemetry::Progress;
 use conversion::Conversion;
 use fields::{Value, starts_with_key};
 pub(crate) use files::UnwrappedFiles;
-pub(crate) use layouts::origin_fields;
 use layouts::{CATALOG, Layout};
+pub(crate) use listed_records::{ListedRecords, OriginFields};
 use pieces::{Piece, PieceSink};
 pub(crate) use record::server_name;
 

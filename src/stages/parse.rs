@@ -20,6 +20,8 @@ mod multiline;
 mod origin_hash;
 mod python_rich;
 mod record;
+mod row_level;
+mod row_link;
 mod settings;
 mod single_field;
 mod state;
@@ -46,7 +48,8 @@ use crate::config::{Diags, Settings};
 use crate::event::envelope::EnvelopeFields;
 use crate::event::time_resolution::{DefaultZone, ZoneState, ZoneUse, resolve};
 use crate::event::{
-    Batch, Field, FlushReason, Level, Levels, NO_TIME, Nanos, Presence, Row, RowFlags, Schema, Wrapping,
+    Batch, Field, FlushReason, Identity, Level, Levels, NO_TIME, Nanos, Presence, Row, RowFlags, Schema,
+    Wrapping,
 };
 use crate::lexer::date_order::DateOrders;
 use crate::masking::secret_names::mentions_secret;
@@ -344,6 +347,12 @@ impl Parse {
             unwrap::merge(&state.unwrap, &mut state.envelope_scale, batch, first, self.zone, date_orders);
         }
         restore_envelopes(batch, first);
+        // A container's log is no service's, and a field that the user has named decides.
+        let is_automatic = self.unwrap.as_ref().is_some_and(|named| named.level.is_none());
+        if is_automatic && batch.partition.identity != Identity::Container {
+            row_level::prefer_lines(batch, first);
+        }
+
         batch.level_scales = state.level_scales();
 
         let is_parsed = |row: &Row| row.flags.has(RowFlags::PARSED);
@@ -365,6 +374,8 @@ fn restore_envelopes(batch: &mut Batch, first: usize) {
             if row.level.is_none() {
                 batch.rows[at].flags.set(RowFlags::LEVEL_OF_ENVELOPE);
             }
+            let later = row_level::of_later_records(batch.text.stored(row.raw));
+            row_level::raise(batch, at, later);
         }
     }
 }
@@ -508,8 +519,8 @@ impl Scan for Parse {
         // records are dropped as soon as their level is parsed.
         let dropped_levels = match required.levels.is_empty() {
             true => Levels::default(),
-            // A client disconnect is logged as an error and becomes INFO only once its message is parsed.
-            false if required.levels.contains(&Level::Info) => required
+            // A client disconnect, and a service's row from stderr, are errors until their messages are parsed.
+            false if required.levels.contains(&Level::Info) || self.unwrap.is_some() => required
                 .levels
                 .iter()
                 .fold(Levels::ALL.without(Level::Error), |dropped, level| dropped.without(*level)),

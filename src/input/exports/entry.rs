@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use super::fields::{Fields, Value, write_object};
 use super::layouts::{Layout, Part};
 use super::parts::{Parts, lift, to_class, to_id, to_number, to_text, to_true};
-use crate::event::envelope::{CONTINUATION, EXPORT_MEMBERS};
+use crate::event::envelope::{CONTINUATION, EXPORT_MEMBERS, FURTHER_LINE};
 use crate::event::{Level, NO_TIME, Nanos, time};
 use crate::input::decode::UnwrappedPrefix;
 
@@ -138,7 +138,8 @@ impl<'a> Entry<'a> {
             out.push(b'\n');
 
             // A service that gives a text one level takes it for one record.
-            self.envelope = if self.level.is_some() { CONTINUATION.as_bytes() } else { b"" };
+            self.envelope =
+                if self.level.is_some() { CONTINUATION.as_bytes() } else { FURTHER_LINE.as_bytes() };
             start = end + 1;
         }
     }

@@ -38,15 +38,10 @@ impl Catalog {
         self.names_of(Part::Server)
     }
 
-    fn names_of(&self, part: Part) -> impl Iterator<Item = &str> {
+    /// The usual names of a part.
+    pub fn names_of(&self, part: Part) -> impl Iterator<Item = &str> {
         self.parts.get(&part).into_iter().flatten().map(String::as_str)
     }
-}
-
-/// The usual names for the server and for the container that records have, by the test `has`.
-pub(crate) fn origin_fields(has: impl Fn(&str) -> bool) -> (Option<String>, Option<String>) {
-    let find = |part| CATALOG.names_of(part).find(|name| has(name)).map(str::to_owned);
-    (find(Part::Server), find(Part::Container))
 }
 
 /// The meaning of a field.

@@ -13,7 +13,7 @@ use super::parts::{Parts, flatten, narrow, to_class, to_id, to_number, to_text, 
 use crate::event::envelope::EXPORT_MEMBERS;
 use crate::event::field::RECORD_PREFIX;
 use crate::event::time_resolution::{DefaultZone, ZoneState, resolve};
-use crate::event::{Field, Level, NO_TIME, Nanos, template_of, time};
+use crate::event::{Field, Level, NO_TIME, Nanos, Origin, template_of, time};
 use crate::input::decode::{owner_of_pod, service_of_task};
 use crate::lexer::export_line::is_whole_export_line;
 use crate::lexer::json;
@@ -136,6 +136,18 @@ impl<'l> RecordSplitter<'l> {
         };
         entry.encode(out);
         RecordFacts { time, has_line, has_counts, is_shortened }
+    }
+
+    /// The origin of a record, if it names a server.
+    pub fn origin_of(&mut self, mut fields: Fields<'_>) -> Option<Origin> {
+        flatten(&mut fields, self.layout);
+        let names = self.take_origin(&mut Parts { fields, layout: self.layout });
+        Some(Origin {
+            deployment: Some(names.deployment?.into_owned()),
+            template: names.template.map(Cow::into_owned),
+            container: names.container.map(Cow::into_owned),
+            ..Origin::default()
+        })
     }
 
     /// Fills `envelope` and `hidden`. Returns whether fields were dropped to leave room for the line.

@@ -43,7 +43,7 @@ pub struct RecordRef {
     /// First input of its event id.
     #[serde(with = "hex")]
     pub seed: u128,
-    /// See [`Row::stream`].
+    /// See [`Row::source_stream`].
     pub stream: OutputStream,
 }
 
@@ -57,7 +57,7 @@ impl RecordRef {
             place: row.position,
             records: row.records,
             seed: batch.seeds.get(usize::from(row.seed)).copied().unwrap_or(0),
-            stream: row.stream,
+            stream: row.source_stream(),
         }
     }
 

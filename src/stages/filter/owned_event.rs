@@ -28,7 +28,7 @@ pub struct OwnedEvent {
     #[serde(default)]
     offset: FileOffset,
     records: u32,
-    flags: u16,
+    flags: u32,
     stream: OutputStream,
     level: Option<Level>,
     seed: (u64, u64),

@@ -9,6 +9,7 @@
 //! are headerless lines immediately after a record that reports a failure, such as the second line of an error message.
 //! No weak continuation follows the last stack frame, because the message has ended by then.
 
+mod exception_message;
 mod first_line;
 mod json_lines;
 mod markers;
@@ -16,6 +17,7 @@ mod phase;
 mod prefixed;
 mod runtimes;
 
+pub use exception_message::{awaits_frames, is_call_frame};
 pub use first_line::FirstLine;
 pub use phase::SavedContinuation;
 

@@ -167,7 +167,7 @@ pub fn mentions_error_cause(text: &[u8]) -> bool {
 /// Whether a headerless line reports an error: `Error: no such key`, `tool_error: x`.
 pub fn names_error(text: &[u8]) -> bool {
     let text = &text[..text.len().min(400)];
-    literals::find(text, b"rror: ").is_some() || literals::find(text, b"xception: ").is_some()
+    ["rror: ", "xception: ", "xception (0x"].iter().any(|end| literals::find(text, end.as_bytes()).is_some())
 }
 
 /// Whether a line begins with one word and a colon: `tool_error: x`, `onError: ping`.

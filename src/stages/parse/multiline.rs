@@ -7,6 +7,9 @@
 
 mod adjacent_objects;
 mod exported_lines;
+mod join_decision;
+mod message_lines;
+mod next_line;
 mod open_record;
 mod plain_view;
 
@@ -21,32 +24,24 @@ use super::formats::ParsedLine;
 use super::json::ExtraFields;
 use super::level_scale::LevelScale;
 use super::line_prefix::starts_with_progress;
-use super::line_shape::{is_call_line, is_documented_tool_line, trim_end};
+use super::line_shape::{is_blank, is_call_line, is_documented_tool_line, trim_end};
 use super::origin_hash::writer_hash;
-use super::record::{RecordContext, RecordParser, analyse_first_line, finish_record};
+use super::record::{RecordContext, RecordParser, finish_record};
+use super::row_link::{self, RowLink};
 use super::settings::{Multiline, ParseFormat};
 use super::state::{MAX_SLOTS, OpenRecordState, ParseState, StreamState};
 use super::{Parse, formats, interleaved};
-use crate::event::envelope::{CONTINUATION, text_members};
+use crate::event::NO_TIME;
 use crate::event::{
     Batch, Cell, Column, DropReason, Field, FileLead, FlushReason, Identity, Levels, Nanos, OutputStream,
     Row, RowFlags, SharedOrigin, Span, Text, escape,
 };
-use crate::event::{NO_TIME, SECOND};
 use crate::lexer::ansi::{self, ESC};
 use exported_lines::is_export_line;
+use join_decision::{JoinDecision, JoinFacts};
+use next_line::{JOIN_TIMEOUT, NextLine, SAME_WRITE_WINDOW, join_deadline};
 use open_record::{LineHint, OpenRecord};
 use plain_view::{multiline_view, plain_view};
-
-/// Lines within this interval count as written together. The parts of one write reach the container engine microseconds
-/// apart.
-const SAME_WRITE_WINDOW: Nanos = 100_000_000;
-
-/// A line that arrives later than this after the previous one starts a new record.
-const JOIN_TIMEOUT: Nanos = SECOND;
-
-/// The join timeout for engine times with whole-second precision.
-const COARSE_JOIN_TIMEOUT: Nanos = 3 * SECOND;
 
 /// Maximum number of physical lines in a record.
 const MAX_LINES: u32 = 10_000;
@@ -95,15 +90,6 @@ pub struct MultilineBatch<'a> {
     skipped: Row,
 }
 
-fn join_timeout(last: Nanos) -> Nanos {
-    if last % SECOND == 0 { COARSE_JOIN_TIMEOUT } else { JOIN_TIMEOUT }
-}
-
-/// The time after which no line joins a record whose last line arrived at `last`.
-fn join_deadline(last: Nanos) -> Nanos {
-    last.saturating_add(join_timeout(last))
-}
-
 /// Whether the batch's text contains ANSI codes, escaped or not.
 fn contains_ansi(batch: &Batch) -> bool {
     let buf = batch.text.buf();
@@ -141,17 +127,10 @@ impl<'a> MultilineBatch<'a> {
             (open.live, open.hint) = (false, LineHint::None);
             open.lines.clear();
             let Some(buffered) = slot.buffered.take() else { continue };
-            open.live = true;
-            open.state = Some(buffered.state);
-            open.last_time = buffered.last_time;
-            open.bytes = buffered.len();
-            open.records = buffered.records;
-            open.hit = parse.prefilter.is_some();
-            open.input_row = u32::MAX;
             if buffered.last_time != NO_TIME {
                 deadline = deadline.min(join_deadline(buffered.last_time));
             }
-            open.buffered = Some(*buffered);
+            open.resume(*buffered);
         }
         scratch.slots.clear();
         let remap_rows = batch.columns().iter().any(|(_, column)| matches!(column, Column::Sparse(_)));
@@ -293,145 +272,166 @@ impl<'a> MultilineBatch<'a> {
             return;
         }
         let slot = self.slot(row);
-        let time = row.engine_time;
-        if time != NO_TIME && time > self.deadline {
-            self.expire(time, slot);
+        if row.engine_time != NO_TIME && row.engine_time > self.deadline {
+            self.expire(row.engine_time, slot);
         }
+        if !self.state.slots[slot].undecided.is_empty() {
+            self.join_undecided(slot, row);
+        }
+
         let mut scratch = std::mem::take(&mut self.scratch.view);
+        let open = &self.scratch.open[slot];
         let stored = self.batch.text.stored(row.raw);
-        let open = &mut self.scratch.open[slot];
-        let view = match self.parse.line_pattern.is_some()
+        let view = if self.parse.line_pattern.is_some()
             || open.live && open.state.as_ref().is_some_and(ContinuationState::reads_whole_lines)
         {
-            true => plain_view(stored, row.raw.is_escaped(), self.has_ansi, &mut scratch),
-            false => multiline_view(stored, row.raw.is_escaped(), self.has_ansi, &mut scratch),
+            plain_view(stored, row.raw.is_escaped(), self.has_ansi, &mut scratch)
+        } else {
+            multiline_view(stored, row.raw.is_escaped(), self.has_ansi, &mut scratch)
         };
-        let mut joins = false;
-        let mut cut = false;
-        let flushes =
-            open.live && self.parse.flush_pattern.as_ref().is_some_and(|pattern| pattern.is_match(&view));
-        if open.live {
-            let last = open.last_time;
-            let distance = if time == NO_TIME || last == NO_TIME { 0 } else { time.saturating_sub(last) };
-            let state = open.state.as_mut().expect("an open record has a state");
-            if distance <= join_timeout(last) || distance == 0 {
-                let immediate = distance <= SAME_WRITE_WINDOW;
-                joins = match &self.parse.line_pattern {
-                    Some(_) if flushes => true,
-                    Some(pattern) => {
-                        self.parse.multiline.joins(pattern, &view)
-                            && !(row.raw.is_escaped()
-                                && self.parse.multiline.may_spell_escapes()
-                                && pattern.is_match(&multiline_view(
-                                    stored,
-                                    true,
-                                    self.has_ansi,
-                                    &mut Vec::new(),
-                                )))
-                    }
-                    None => {
-                        let (held, text) = (&open.buffered, &self.batch.text);
-                        let (first_raw, has_ansi, first_line) =
-                            (open.row.raw, self.has_ansi, &mut self.scratch.first_line);
-                        state.joins(&view, immediate, || {
-                            let mut scratch = Vec::new();
-                            match held {
-                                Some(held) => {
-                                    let first = &held.pieces[0][..held.first_len as usize];
-                                    let first = plain_view(first, held.escaped, true, &mut scratch);
-                                    analyse_first_line(&first, first_line)
-                                }
-                                None => {
-                                    let first = text.stored(first_raw);
-                                    let plain =
-                                        plain_view(first, first_raw.is_escaped(), has_ansi, &mut scratch);
-                                    analyse_first_line(&plain, first_line)
-                                }
-                            }
-                        })
-                    }
-                };
-            }
-            joins = joins || row.origin != 0 && self.batch.origin(row).envelope == CONTINUATION;
-            // A call line may fall between the lines of the server's record, and must not vanish in it.
-            joins = joins && !is_call_line(&view) && !(self.reads_exports && is_export_line(row, stored));
-            // A log shipper may relay several files under one tag.
-            if joins && row.origin != 0 && self.batch.origin(row).wrapping.is_none() {
-                let first = match &open.buffered {
-                    Some(held) => held.origin.as_ref().map_or("", |origin| &origin.envelope),
-                    None => &self.batch.origin(&open.row).envelope,
-                };
-                let own = &self.batch.origin(row).envelope;
-                joins = first == own || text_members(first) == text_members(own);
-            }
-            if joins && (open.bytes + row.raw.len() + 1 > self.parse.max_record || open.records >= MAX_LINES)
-            {
-                (joins, cut) = (false, true);
-            }
+
+        let line = NextLine { row, view: &view, text: &self.batch.text, has_ansi: self.has_ansi };
+        let text_continues =
+            line.continues(self.parse, &mut self.scratch.open[slot], &mut self.scratch.first_line);
+        let open = &self.scratch.open[slot];
+        let link = if text_continues || row.origin != 0 { self.link(open, &line) } else { RowLink::Unknown };
+        let decision = JoinFacts {
+            open_lines: if open.live { open.line_count() } else { 0 },
+            is_full: open.bytes + row.raw.len() + 1 > self.parse.max_record || open.records >= MAX_LINES,
+            text_continues,
+            link,
         }
-        let ends = self.parse.line_pattern.as_ref().is_some_and(|pattern| {
-            let number = if joins { open.line_count() + 1 } else { 1 };
-            flushes || self.parse.multiline.ends(pattern, &view, number)
-        });
-        if joins {
-            if open.buffered.is_none() && open.lines.is_empty() {
-                open.lines.push(open.row.raw);
-            }
-            open.lines.push(row.raw);
-            open.hint = LineHint::None;
-            open.bytes += row.raw.len() + 1;
-            open.records += row.records.max(1);
-            let position = open.buffered.as_mut().map_or(&mut open.row.position, |held| &mut held.position);
-            if self.batch.partition.identity == Identity::Content {
-                // Only the last line's hash covers the whole record.
-                *position = row.position;
-            } else if self.batch.lead.is_some() {
-                *position = FileLead::joined_position(*position, row.position);
-            }
-            open.last_time = if time == NO_TIME { open.last_time } else { time };
-            if row.flags.has(RowFlags::TRUNCATED) {
-                open.row.flags.set(RowFlags::TRUNCATED);
-                if let Some(held) = &mut open.buffered {
-                    held.cut = true;
+        .decide();
+
+        let ends_record = line.ends_record(self.parse, open, decision);
+        let is_inner = row.origin != 0 && row_link::is_inner_line(self.batch.origin(row));
+        match decision {
+            JoinDecision::Join => self.append_line(slot, row),
+            JoinDecision::Beside => self.parse_single(
+                slot,
+                at,
+                *row,
+                &ContinuationState::new(RecordClass::Complete),
+                Levels::default(),
+            ),
+            JoinDecision::Start | JoinDecision::Cut => {
+                let state = self.first_state(&line, link);
+                if decision == JoinDecision::Cut {
+                    self.mark_cut(slot);
+                } else if link == RowLink::Unknown && self.may_continue_message(slot, &line) {
+                    self.leave_undecided(slot);
                 }
+                self.start_record(slot, at, row, state);
             }
-            self.update_deadline(time);
-            // If the line had several fragments, they were joined earlier.
-            self.batch.counts.joined += 1;
-            self.scratch.view = scratch;
-            if ends {
-                self.close(slot);
-            }
-            return;
         }
-        let state = match (&self.parse.line_pattern, &self.parse.multiline) {
-            (None, Multiline::Off) => ContinuationState::new(RecordClass::Complete),
-            (Some(_), _) if is_call_line(&view) => ContinuationState::new(RecordClass::Complete),
+
+        self.scratch.view = scratch;
+        if is_inner {
+            self.batch.counts.inner_lines += 1;
+            self.batch.counts.inner_joined += u64::from(decision == JoinDecision::Join);
+        }
+        if ends_record && self.scratch.open[slot].live {
+            self.close(slot);
+        }
+    }
+
+    /// What is known about a line and the open record, apart from the rules for text.
+    fn link(&self, open: &OpenRecord, line: &NextLine<'_>) -> RowLink {
+        // A call line may fall between the lines of the server's record, and must not vanish in it.
+        if is_call_line(line.view) || self.reads_exports && is_export_line(line.row, line.stored()) {
+            return RowLink::Apart;
+        }
+        if line.row.origin == 0 {
+            return RowLink::Unknown;
+        }
+
+        match RowLink::between(self.first_origin(open), self.batch.origin(line.row), is_blank(line.view)) {
+            // The time of an export's row is not in its envelope.
+            RowLink::SameFields if open.delay_of(line.row) > JOIN_TIMEOUT => RowLink::OwnFields,
+            link => link,
+        }
+    }
+
+    /// The origin of an open record's first line.
+    fn first_origin<'o>(&'o self, open: &'o OpenRecord) -> Option<&'o SharedOrigin> {
+        match &open.buffered {
+            _ if !open.live => None,
+            Some(held) => held.origin.as_deref(),
+            None => Some(&self.batch.origins[usize::from(open.row.origin)]),
+        }
+    }
+
+    /// The state of a record that starts with a line.
+    #[inline(always)]
+    fn first_state(&self, line: &NextLine<'_>, link: RowLink) -> ContinuationState {
+        let complete = || ContinuationState::new(RecordClass::Complete);
+        match (&self.parse.line_pattern, &self.parse.multiline) {
+            (None, Multiline::Off) => complete(),
+            (Some(_), _) if is_call_line(line.view) => complete(),
             (Some(_), _) => ContinuationState::new(RecordClass::Text),
             // A cut line of an export does not open a document of several lines.
-            _ if self.reads_exports && !stored.ends_with(b"}") && is_export_line(row, stored) => {
-                ContinuationState::new(RecordClass::Complete)
+            _ if self.reads_exports
+                && !line.stored().ends_with(b"}")
+                && is_export_line(line.row, line.stored()) =>
+            {
+                complete()
             }
-            _ => ContinuationState::begin(&view),
-        };
-        let live = open.live;
-        self.scratch.view = scratch;
-        if live {
-            if cut {
-                self.mark_cut(slot);
-            }
+            _ if matches!(link, RowLink::OwnFields | RowLink::SameFields) => complete(),
+            _ => ContinuationState::begin(line.view),
+        }
+    }
+
+    /// Closes the open record, and opens one with this line.
+    #[inline(always)]
+    fn start_record(&mut self, slot: usize, at: u32, row: &Row, state: ContinuationState) {
+        if self.scratch.open[slot].live {
             self.close(slot);
         }
-        let (from, to) = (row.raw.start(), row.raw.start() + row.raw.len());
+
+        let start = row.raw.start();
         let hit = self.prefiltered
             && !row.flags.has(RowFlags::PREFILTER_MISS)
-            && (row.raw.is_side() || self.batch.hits.any_within(from, to));
+            && (row.raw.is_side() || self.batch.hits.any_within(start, start + row.raw.len()));
         self.scratch.open[slot].begin(at, row, state, hit);
-        if ends || state.is_complete() {
+        if state.is_complete() {
             self.close(slot);
         } else {
-            self.update_deadline(time);
+            self.update_deadline(row.engine_time);
         }
+    }
+
+    /// Adds a line to the open record.
+    fn append_line(&mut self, slot: usize, row: &Row) {
+        let open = &mut self.scratch.open[slot];
+        if open.buffered.is_none() && open.lines.is_empty() {
+            open.lines.push(open.row.raw);
+        }
+        open.lines.push(row.raw);
+        open.hint = LineHint::None;
+        open.bytes += row.raw.len() + 1;
+        open.records += row.records.max(1);
+
+        let position = open.buffered.as_mut().map_or(&mut open.row.position, |held| &mut held.position);
+        if self.batch.partition.identity == Identity::Content {
+            // Only the last line's hash covers the whole record.
+            *position = row.position;
+        } else if self.batch.lead.is_some() {
+            *position = FileLead::joined_position(*position, row.position);
+        }
+
+        if row.engine_time != NO_TIME {
+            open.last_time = row.engine_time;
+        }
+        if row.flags.has(RowFlags::TRUNCATED) {
+            open.row.flags.set(RowFlags::TRUNCATED);
+            if let Some(held) = &mut open.buffered {
+                held.cut = true;
+            }
+        }
+
+        self.update_deadline(row.engine_time);
+        // If the line had several fragments, they were joined earlier.
+        self.batch.counts.joined += 1;
     }
 
     fn mark_cut(&mut self, slot: usize) {
@@ -468,6 +468,10 @@ impl<'a> MultilineBatch<'a> {
 
     /// Parses the slot's open record and emits it as a row.
     fn close(&mut self, slot: usize) {
+        if !self.state.slots[slot].undecided.is_empty() {
+            self.close_undecided(slot);
+        }
+
         let read_at = self.batch.read_at;
         if let Some(buffered) = &self.scratch.open[slot].buffered
             && buffered.seen_at > 0
@@ -486,6 +490,7 @@ impl<'a> MultilineBatch<'a> {
         let state = open.state.expect("an open record has a state");
         if state.kind == RecordClass::Blank {
             // Blank lines between records are dropped.
+            self.batch.counts.blank += 1;
             let (from, records, held) = (open.input_row, open.records, open.buffered.take());
             let row = held.map_or(open.row, |held| self.rebuild(slot, held).0);
             return self.discard(from, Row { records, ..row });
@@ -798,70 +803,72 @@ impl MultilineBatch<'_> {
 
     /// Moves the records that are still open into the stage state.
     fn buffer_open_records(&mut self) {
-        let slots = self.state.slots.len();
-        for slot in 0..slots {
-            let open = &mut self.scratch.open[slot];
-            if !open.live {
-                continue;
+        for slot in 0..self.state.slots.len() {
+            if self.scratch.open[slot].live {
+                self.state.slots[slot].buffered = Some(Box::new(self.take_open_record(slot)));
             }
-            open.live = false;
-            let state = open.state.expect("an open record has a state");
-            let text = &self.batch.text;
-            let mut buffered = match open.buffered.take() {
-                Some(held) => held,
-                None => {
-                    let row = &open.row;
-                    let several = !open.lines.is_empty();
-                    let stored = text.stored(row.raw);
-                    let mut first = Vec::with_capacity(stored.len());
-                    if several {
-                        push_plain(text, row.raw, &mut first);
-                        open.lines.remove(0);
-                    } else {
-                        first.extend_from_slice(stored);
-                    }
-                    OpenRecordState {
-                        escaped: row.raw.is_escaped() && !several,
-                        first_len: first.len() as u32,
-                        pieces: vec![first.into()],
-                        key: row.key,
-                        position: row.position,
-                        offset: row.offset,
-                        lines: 1,
-                        seed: self.batch.seeds[usize::from(row.seed)],
-                        engine_time: row.engine_time,
-                        timestamp: row.timestamp,
-                        last_time: row.engine_time,
-                        records: 0,
-                        cut: false,
-                        partial: row.flags.has(RowFlags::PARTIAL),
-                        origin: (row.origin != 0)
-                            .then(|| self.batch.origins[usize::from(row.origin)].clone()),
-                        state,
-                        seen_at: self.now,
-                        unseen: self.prefiltered && !open.hit,
-                    }
-                }
-            };
-            if !open.lines.is_empty() {
-                // Unescape the first line before appending to it.
-                buffered.make_plain();
-                let mut more = Vec::with_capacity(open.lines.iter().map(|l| l.len() + 1).sum());
-                for line in &open.lines {
-                    more.push(b'\n');
-                    push_plain(text, *line, &mut more);
-                }
-                buffered.push(more);
-                buffered.lines += open.lines.len() as u32;
-                buffered.seen_at = self.now;
-            }
-            buffered.cut |= open.row.flags.has(RowFlags::TRUNCATED) && buffered.key == open.row.key;
-            buffered.records = open.records;
-            buffered.last_time = open.last_time;
-            buffered.state = state;
-            open.lines.clear();
-            self.state.slots[slot].buffered = Some(Box::new(buffered));
         }
+    }
+
+    /// Copies a slot's open record out of the batch.
+    fn take_open_record(&mut self, slot: usize) -> OpenRecordState {
+        let open = &mut self.scratch.open[slot];
+        open.live = false;
+        let state = open.state.expect("an open record has a state");
+        let text = &self.batch.text;
+        let mut buffered = match open.buffered.take() {
+            Some(held) => held,
+            None => {
+                let row = &open.row;
+                let several = !open.lines.is_empty();
+                let stored = text.stored(row.raw);
+                let mut first = Vec::with_capacity(stored.len());
+                if several {
+                    push_plain(text, row.raw, &mut first);
+                    open.lines.remove(0);
+                } else {
+                    first.extend_from_slice(stored);
+                }
+                OpenRecordState {
+                    escaped: row.raw.is_escaped() && !several,
+                    first_len: first.len() as u32,
+                    pieces: vec![first.into()],
+                    key: row.key,
+                    position: row.position,
+                    offset: row.offset,
+                    lines: 1,
+                    seed: self.batch.seeds[usize::from(row.seed)],
+                    engine_time: row.engine_time,
+                    timestamp: row.timestamp,
+                    last_time: row.engine_time,
+                    records: 0,
+                    cut: false,
+                    partial: row.flags.has(RowFlags::PARTIAL),
+                    origin: (row.origin != 0).then(|| self.batch.origins[usize::from(row.origin)].clone()),
+                    state,
+                    seen_at: self.now,
+                    unseen: self.prefiltered && !open.hit,
+                }
+            }
+        };
+        if !open.lines.is_empty() {
+            // Unescape the first line before appending to it.
+            buffered.make_plain();
+            let mut more = Vec::with_capacity(open.lines.iter().map(|l| l.len() + 1).sum());
+            for line in &open.lines {
+                more.push(b'\n');
+                push_plain(text, *line, &mut more);
+            }
+            buffered.push(more);
+            buffered.lines += open.lines.len() as u32;
+            buffered.seen_at = self.now;
+        }
+        buffered.cut |= open.row.flags.has(RowFlags::TRUNCATED) && buffered.key == open.row.key;
+        buffered.records = open.records;
+        buffered.last_time = open.last_time;
+        buffered.state = state;
+        open.lines.clear();
+        buffered
     }
 
     /// Evicts the least recently used open records and slots until their total size and count are within the limits.
@@ -892,13 +899,7 @@ impl MultilineBatch<'_> {
     /// Flushes the slot's buffered record.
     fn flush_slot(&mut self, slot: usize) {
         let Some(buffered) = self.state.slots[slot].buffered.take() else { return };
-        let open = &mut self.scratch.open[slot];
-        open.live = true;
-        open.lines.clear();
-        open.state = Some(buffered.state);
-        open.records = buffered.records;
-        open.input_row = u32::MAX;
-        open.buffered = Some(*buffered);
+        self.scratch.open[slot].resume(*buffered);
         self.close(slot);
     }
 
@@ -1009,7 +1010,7 @@ impl MultilineBatch<'_> {
             || open.state.as_ref().is_some_and(|state| state.ends_before(line_start == LineStart::Call));
         let (from, to) = (row.raw.start(), row.raw.start() + row.raw.len());
         let hit = !is_unseen && self.batch.hits.any_within(from, to);
-        if !is_over || !(hit || can_skip) {
+        if !is_over || !(hit || can_skip) || !known.undecided.is_empty() {
             return false;
         }
         let hint = match line_start {

@@ -33,11 +33,10 @@ mod klog_values;
 mod message;
 mod pod_fields;
 
-pub use message::{finish_record, level_of_fields};
+pub use message::{finish_record, level_from_prefix, level_of_fields};
 
 use message::{
-    contains_ansi, is_open_ended, level_from_prefix, read_json_message, skip_empty_first_line, strip_ansi,
-    trim_message,
+    contains_ansi, is_open_ended, read_json_message, skip_empty_first_line, strip_ansi, trim_message,
 };
 use pod_fields::PodFields;
 

@@ -41,6 +41,8 @@ pub struct StreamState {
     pub scale: LevelScale,
     /// The open record, if any. Boxed, because idle streams have none.
     pub buffered: Option<Box<OpenRecordState>>,
+    /// The records before the open one that a stack frame may yet join with it, oldest first.
+    pub undecided: Vec<OpenRecordState>,
 }
 
 /// An open record buffered between batches.
@@ -154,6 +156,7 @@ impl ParseState {
             zone_state: ZoneState::default(),
             scale: if is_syslog { LevelScale::Syslog } else { LevelScale::default() },
             buffered: None,
+            undecided: Vec::new(),
         });
         self.slots.len() - 1
     }
@@ -184,8 +187,12 @@ impl ParseState {
 
 impl StageState for ParseState {
     fn pending_keys(&self) -> Vec<EventKey> {
-        let mut keys: Vec<EventKey> =
-            self.slots.iter().filter_map(|s| s.buffered.as_ref()).map(|h| h.key).collect();
+        let mut keys: Vec<EventKey> = self
+            .slots
+            .iter()
+            .flat_map(|s| s.undecided.iter().chain(s.buffered.as_deref()))
+            .map(|h| h.key)
+            .collect();
         keys.sort_unstable();
         keys
     }
@@ -242,6 +249,8 @@ struct SavedStreamState {
     #[serde(default, skip_serializing_if = "LevelScale::is_new")]
     scale: LevelScale,
     held: Option<SavedOpenRecord>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    undecided: Vec<SavedOpenRecord>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -289,10 +298,15 @@ impl SavedStreamState {
             clock: slot.zone_state,
             scale: slot.scale,
             held: slot.buffered.as_deref().map(SavedOpenRecord::from_state),
+            undecided: slot.undecided.iter().map(SavedOpenRecord::from_state).collect(),
         }
     }
 
     fn into_state(self) -> Result<StreamState, String> {
+        if self.held.is_none() && !self.undecided.is_empty() {
+            return Err("parse: undecided records lack their open record".to_owned());
+        }
+
         Ok(StreamState {
             origin: u64::from_str_radix(&self.origin, 16).map_err(|e| format!("parse: origin: {e}"))?,
             stream: self.stream,
@@ -300,6 +314,11 @@ impl SavedStreamState {
             zone_state: self.clock,
             scale: self.scale,
             buffered: self.held.map(SavedOpenRecord::into_state).transpose()?.map(Box::new),
+            undecided: self
+                .undecided
+                .into_iter()
+                .map(SavedOpenRecord::into_state)
+                .collect::<Result<_, _>>()?,
         })
     }
 }

@@ -10,22 +10,26 @@
 mod merge;
 mod place;
 mod sample;
+mod service_prefix;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
 use serde::{Deserialize, Serialize};
 
-pub(super) use merge::merge;
+pub(super) use merge::{level_member, merge};
+pub(super) use place::pairs_of;
 pub use sample::find_fields;
 
 use super::formats::{LineTime, own_level, parse_time, parse_time_prefix};
 use super::origin_hash::origin_hash;
 use crate::event::envelope::EnvelopeFields;
-use crate::event::{Batch, Identity, Origin, Row, RowFlags, SharedOrigin, Wrapping, template_of};
-use crate::input::exports::server_name;
+use crate::event::{Batch, Identity, Origin, Row, RowFlags, SharedOrigin, Wrapping, json, template_of};
+use crate::input::exports::{ListedRecords, server_name};
 use place::{FoundLine, text_of};
 use sample::EnvelopeLayout;
+use service_prefix::ServicePrefix;
 
 /// The most records and bytes in a sample.
 const SAMPLE_RECORDS: usize = 200;
@@ -34,8 +38,14 @@ const SAMPLE_BYTES: usize = 256 << 10;
 /// A decision is final once its sample has this many records. Until then, each batch adds to the sample.
 const MIN_SAMPLE_RECORDS: usize = 32;
 
-/// The origins of a partition that get a decision. The records of further ones are not unwrapped.
-const MAX_DECISIONS: usize = u8::MAX as usize;
+/// The origins of a partition that get a decision of their own. Further ones share a decision for each set of keys.
+const MAX_OWN_DECISIONS: usize = 255;
+
+/// With this many decisions, further sets of keys share one with the lines that have no keys.
+const MAX_DECISIONS: usize = 512;
+
+/// The subject of that decision.
+const NO_KEYS: u64 = 0;
 
 /// Leaves room in a batch for the origins that later stages add.
 const MAX_ORIGINS: usize = 60_000;
@@ -46,6 +56,7 @@ pub struct UnwrapState(Vec<Arc<Decision>>);
 
 #[derive(Clone, Debug, Default)]
 struct Decision {
+    /// The hash of an origin, which is odd, or of the keys that the records of several have, which is even.
     origin: u64,
     /// `None` for an ordinary log.
     layout: Option<Arc<EnvelopeLayout>>,
@@ -75,30 +86,38 @@ impl UnwrapState {
         let restore = |SavedDecision { origin, layout, is_final }| {
             Arc::new(Decision { origin, layout: layout.map(Arc::new), sample: (!is_final).then(Vec::new) })
         };
-        UnwrapState(saved.into_iter().take(MAX_DECISIONS).map(restore).collect())
+        UnwrapState(saved.into_iter().take(MAX_DECISIONS + 1).map(restore).collect())
     }
 
-    /// The index of an origin's decision.
-    fn index_of(&mut self, origin: u64) -> Option<usize> {
-        let known = self.0.iter().position(|decision| decision.origin == origin);
-        known.or_else(|| {
-            (self.0.len() < MAX_DECISIONS).then(|| {
-                self.0.push(Arc::new(Decision { origin, layout: None, sample: Some(Vec::new()) }));
-                self.0.len() - 1
-            })
-        })
+    /// The index of the decision for a hash. It is added if there are fewer than `limit`.
+    fn index_of(&mut self, origin: u64, limit: usize) -> Option<u16> {
+        if let Some(index) = self.0.iter().position(|decision| decision.origin == origin) {
+            return Some(index as u16);
+        }
+        if self.0.len() >= limit {
+            return None;
+        }
+
+        self.0.push(Arc::new(Decision { origin, layout: None, sample: Some(Vec::new()) }));
+        Some(self.0.len() as u16 - 1)
     }
 
-    /// The field with the time, if that is all that the batch's log lacks. Its records then need only one parse.
-    fn lone_time_field(&self, batch: &Batch) -> Option<&str> {
+    /// The index of the decision for the records that have the keys of this one.
+    fn shared_index(&mut self, record: &[u8]) -> Option<u16> {
+        let mut keys = NO_KEYS;
+        json::members(record, |member| {
+            keys ^= xxhash_rust::xxh3::xxh3_64(&record[member.key.0..member.key.1]) << 1
+        });
+        self.index_of(keys, MAX_DECISIONS).or_else(|| self.index_of(NO_KEYS, usize::MAX))
+    }
+
+    /// The layout of the batch's log, if that has only one origin.
+    fn only_layout(&self, batch: &Batch) -> Option<&EnvelopeLayout> {
         let [only] = &self.0[..] else { return None };
-        only.layout
-            .as_ref()
-            .filter(|_| only.origin == origin_hash(&batch.origins[0].origin))?
-            .lone_time_field()
+        only.layout.as_deref().filter(|_| only.origin == origin_hash(&batch.origins[0].origin))
     }
 
-    fn layout(&self, index: u8) -> Option<&EnvelopeLayout> {
+    fn layout(&self, index: u16) -> Option<&EnvelopeLayout> {
         self.0.get(usize::from(index))?.layout.as_deref()
     }
 }
@@ -140,13 +159,13 @@ pub(super) fn split(state: &mut UnwrapState, batch: &mut Batch, named: &Envelope
         return;
     }
 
-    let decisions = decide(state, batch, named);
-    if decisions.iter().flatten().all(|index| state.layout(*index).is_none()) {
+    let scopes = decide(state, batch, named);
+    if state.0.iter().all(|decision| decision.layout.is_none()) {
         return;
     }
-
-    if state.lone_time_field(batch).is_some() {
-        batch.inner_lines.layout = state.layout(0).map(|layout| layout.description.clone());
+    // Records that lack only their time need only one parse.
+    if let Some(layout) = state.only_layout(batch).filter(|layout| layout.lone_time_field().is_some()) {
+        batch.inner_lines.layout = Some(layout.description.clone());
         return;
     }
 
@@ -154,7 +173,7 @@ pub(super) fn split(state: &mut UnwrapState, batch: &mut Batch, named: &Envelope
     let mut previous = None;
     for at in 0..batch.rows.len() {
         let row = batch.rows[at];
-        let Some(index) = decisions[usize::from(row.origin)].filter(|_| is_record(&row)) else { continue };
+        let Some(index) = decision_of(state, &scopes, batch, &row) else { continue };
         let Some(layout) = state.layout(index).filter(|_| batch.origins.len() < MAX_ORIGINS) else {
             continue;
         };
@@ -181,7 +200,10 @@ pub(super) fn split(state: &mut UnwrapState, batch: &mut Batch, named: &Envelope
         }
 
         let before = before.map(|span| batch.text.stored(span));
-        if may_continue(batch.text.stored(raw))
+        // The joiner compares all members of a blank line's record.
+        let is_compared = raw.is_empty() && envelope.starts_with('{');
+        if !is_compared
+            && may_continue(batch.text.stored(raw))
             && would_vanish(layout, batch.text.stored(span), &line, before)
         {
             continue;
@@ -203,13 +225,38 @@ fn is_record(row: &Row) -> bool {
     row.alive() && !row.flags.has(RowFlags::EMITTED) && !row.flags.has(RowFlags::OTLP)
 }
 
-/// Returns the index of the decision for each origin of the batch that may have envelopes.
-fn decide(state: &mut UnwrapState, batch: &Batch, named: &EnvelopeFields) -> Vec<Option<u8>> {
-    let mut decisions = Vec::with_capacity(batch.origins.len());
+/// Which decision applies to the records of an origin.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    /// None, because their source has unwrapped them.
+    Unwrapped,
+    Own(u16),
+    /// That for each record's keys.
+    Shared,
+}
+
+/// The index of a row's decision.
+fn decision_of(state: &mut UnwrapState, scopes: &[Scope], batch: &Batch, row: &Row) -> Option<u16> {
+    match scopes[usize::from(row.origin)] {
+        Scope::Own(index) if is_record(row) => Some(index),
+        Scope::Shared if is_record(row) => state.shared_index(batch.text.plain(row.raw, &mut Vec::new())),
+        _ => None,
+    }
+}
+
+/// Adds a batch to the open samples. Returns the scope of each of its origins.
+fn decide(state: &mut UnwrapState, batch: &Batch, named: &EnvelopeFields) -> Vec<Scope> {
+    let mut scopes = Vec::with_capacity(batch.origins.len());
     for shared in &batch.origins {
-        let is_unwrapped = shared.wrapping.is_some() || !shared.envelope.is_empty();
-        let index = (!is_unwrapped).then(|| state.index_of(origin_hash(&shared.origin))).flatten();
-        decisions.push(index.map(|index| index as u8));
+        if shared.wrapping.is_some() || !shared.envelope.is_empty() {
+            scopes.push(Scope::Unwrapped);
+        } else {
+            scopes.push(
+                state
+                    .index_of(origin_hash(&shared.origin), MAX_OWN_DECISIONS)
+                    .map_or(Scope::Shared, Scope::Own),
+            );
+        }
     }
 
     // A saved layout may stem from other settings.
@@ -220,16 +267,23 @@ fn decide(state: &mut UnwrapState, batch: &Batch, named: &EnvelopeFields) -> Vec
         }
     }
 
-    for (index, decision) in state.0.iter_mut().enumerate().filter(|(_, decision)| decision.sample.is_some())
-    {
-        let is_own = |row: &&Row| decisions[usize::from(row.origin)] == Some(index as u8) && is_record(row);
-        let mut rows = batch.rows.iter().filter(is_own).peekable();
-        if rows.peek().is_some() {
-            let records = rows.map(|row| batch.text.plain(row.raw, &mut Vec::new()).to_vec());
-            Arc::make_mut(decision).extend(records, named, &batch.partition.name);
+    if !scopes.contains(&Scope::Shared) && state.0.iter().all(|decision| decision.sample.is_none()) {
+        return scopes;
+    }
+
+    let mut sampled: BTreeMap<usize, Vec<&Row>> = BTreeMap::new();
+    for row in &batch.rows {
+        if let Some(index) = decision_of(state, &scopes, batch, row).map(usize::from)
+            && state.0[index].sample.is_some()
+        {
+            sampled.entry(index).or_default().push(row);
         }
     }
-    decisions
+    for (index, rows) in sampled {
+        let records = rows.iter().map(|row| batch.text.plain(row.raw, &mut Vec::new()).to_vec());
+        Arc::make_mut(&mut state.0[index]).extend(records, named, &batch.partition.name);
+    }
+    scopes
 }
 
 /// Whether a line, which may be escaped, is blank or indented.
@@ -252,9 +306,13 @@ pub(super) fn first_time(record: &[u8]) -> Option<LineTime> {
     parse_time_prefix(record.strip_prefix(b"[").unwrap_or(record)).map(|(time, _)| time).or_else(of_field)
 }
 
-/// The origins that a batch's envelopes name, by the address of the enclosing origin and the texts of the server and the container.
+/// Finds the origins that a batch's envelopes name.
 #[derive(Default)]
-struct ServerOrigins(FxHashMap<(usize, Option<String>, Option<String>), Arc<SharedOrigin>>);
+struct ServerOrigins {
+    /// By the address of the enclosing origin, and the texts of the server and the container.
+    known: FxHashMap<(usize, String, Option<String>), Arc<SharedOrigin>>,
+    listed: Option<ListedRecords>,
+}
 
 impl ServerOrigins {
     fn origin_of(
@@ -263,21 +321,41 @@ impl ServerOrigins {
         record: &[u8],
         own: &Arc<SharedOrigin>,
     ) -> Arc<SharedOrigin> {
-        let server = layout.server.as_deref().and_then(|name| text_of(record, name));
-        let container = layout.container.as_deref().and_then(|name| text_of(record, name));
+        if own.origin.deployment.is_some() && layout.named.server.is_none() {
+            return own.clone();
+        }
+        let Origin { deployment: Some(server), template, container, .. } = self.read(layout, record) else {
+            return own.clone();
+        };
+
         let key = (Arc::as_ptr(own).addr(), server, container);
-        let origin = self.0.entry(key).or_insert_with_key(|(_, server, container)| {
-            let keeps_own = own.origin.deployment.is_some() && layout.named.server.is_none();
-            let Some(name) = server.clone().and_then(server_name).filter(|_| !keeps_own) else {
-                return own.clone();
-            };
+        let origin = self.known.entry(key).or_insert_with_key(|(_, server, container)| {
+            let Some(name) = server_name(server.clone()) else { return own.clone() };
             SharedOrigin::new(Origin {
-                template: template_of(&name).map(str::to_owned),
+                template: template.or_else(|| template_of(&name).map(str::to_owned)),
                 deployment: Some(name),
                 container: container.clone(),
                 ..own.origin.clone()
             })
         });
         origin.clone()
+    }
+
+    /// The names in a record.
+    fn read(&mut self, layout: &EnvelopeLayout, record: &[u8]) -> Origin {
+        if layout.has_service_prefix() {
+            return ServicePrefix::parse(record).map(|prefix| prefix.to_origin()).unwrap_or_default();
+        }
+        if layout.is_listed && self.listed.is_none() {
+            self.listed = ListedRecords::like(record);
+        }
+        if layout.is_listed
+            && let Some(listed) = &mut self.listed
+        {
+            return listed.origin_of(record).unwrap_or_default();
+        }
+
+        let text = |name: &Option<String>| text_of(record, name.as_deref()?);
+        Origin { deployment: text(&layout.server), container: text(&layout.container), ..Origin::default() }
     }
 }

@@ -34,7 +34,7 @@ fn as_frame(record: &Record) -> Vec<u8> {
     frame
 }
 
-type Seen = (EventId, String, i64, OutputStream, u64, u32, u16);
+type Seen = (EventId, String, i64, OutputStream, u64, u32, u32);
 
 /// Decodes the batches into rows, with a final flush.
 fn rows(decoder: &dyn DynDecoder, batches: &[Vec<u8>]) -> Vec<Seen> {

@@ -2,7 +2,7 @@
 
 use super::super::continuation::ContinuationState;
 use super::super::state::OpenRecordState;
-use crate::event::{Nanos, Row, RowFlags, Span};
+use crate::event::{NO_TIME, Nanos, Row, RowFlags, Span};
 
 /// The fast path's classification of an unparsed single-line record.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -42,6 +42,30 @@ impl OpenRecord {
     pub(super) fn line_count(&self) -> u32 {
         let in_batch = self.lines.len() as u32;
         self.buffered.as_ref().map_or(in_batch.max(1), |earlier| earlier.lines + in_batch)
+    }
+
+    /// The time from the last line to a row; 0 if it is unknown.
+    #[inline(always)]
+    pub(super) fn delay_of(&self, row: &Row) -> Nanos {
+        if row.engine_time == NO_TIME || self.last_time == NO_TIME {
+            0
+        } else {
+            row.engine_time.saturating_sub(self.last_time)
+        }
+    }
+
+    /// Continues a record whose text was copied out of its batch. No prefilter has seen that text.
+    pub(super) fn resume(&mut self, buffered: OpenRecordState) {
+        self.live = true;
+        self.hint = LineHint::None;
+        self.lines.clear();
+        self.state = Some(buffered.state);
+        self.last_time = buffered.last_time;
+        self.bytes = buffered.len();
+        self.records = buffered.records;
+        self.hit = true;
+        self.input_row = u32::MAX;
+        self.buffered = Some(buffered);
     }
 
     /// Starts a record with `row`, which has index `input_row` in the input batch.

@@ -117,7 +117,7 @@ pub fn finish_record(batch: &mut Batch, row: &mut Row, state: &ContinuationState
 }
 
 /// Infers the level of a headerless line from its prefix, as in `Error: no such file`. The prefix stays in the message.
-pub(super) fn level_from_prefix(text: &[u8]) -> Option<Level> {
+pub fn level_from_prefix(text: &[u8]) -> Option<Level> {
     const WORDS: [(&[u8], Level); 6] = [
         (b"PHP Fatal error: ", Level::Fatal),
         (b"PHP Warning: ", Level::Warn),

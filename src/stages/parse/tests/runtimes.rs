@@ -315,3 +315,30 @@ fn start_time_dates_only_access_records_without_another_time() {
     assert!(to_rfc3339(time(r#""response_code":204,"ts":"2026-05-04T12:00:09Z""#)).contains("12:00:09"));
     assert_eq!(time(r#""room":4"#), NO_TIME);
 }
+
+#[test]
+fn only_a_frame_shows_that_lines_belong_to_an_exceptions_message() {
+    const HEADER: &str = "2026-05-04 15:00:02.100 [main] ERROR c.a.Shop - Cannot start";
+    let java = format!(
+        "{HEADER}\njava.lang.IllegalStateException: two routes:\nFirst\n\n1) Second\n\tat a.B.c(B.java:1)"
+    );
+
+    assert_records(&[
+        (&java, "ERROR:6"),
+        (&format!("{java}\nCaused by: a.b.Broken: one\nTwo\n\tat a.B.d(B.java:2)\nReady"), "ERROR:9 -:1"),
+        (
+            "Error: Cannot find module 'a'\nRequire stack:\n- /app/b.js\n    at load (node:loader:1:2)",
+            "ERROR:4",
+        ),
+        (
+            "Error: Command failed: git status\nfatal: no repository\n\n    at run (node:errors:1:2)",
+            "ERROR:4",
+        ),
+        ("WARN retry after IOException\nReady\nDatabase is gone\n    at b (c.js:1:2)", "WARN:1 -:1 ERROR:2"),
+        ("Error: no cache\nlistening on 80\nready", "ERROR:1 -:1 -:1"),
+        ("Error: no cache\nlistening on 80\nTypeError: a\n    at b (c.js:1:2)", "ERROR:1 -:1 ERROR:2"),
+        ("Error: no cache\nready\nRequest failed: Error: a\n    at b (c.js:1:2)", "ERROR:1 -:1 ERROR:2"),
+        (&format!("Error: no cache\nready\n{HEADER}\n\tat a.B.c(B.java:1)"), "ERROR:1 -:1 ERROR:2"),
+    ]);
+    assert_eq!(events(&format!("Error: no cache\n{}", "ready\n".repeat(100))).len(), 101);
+}

@@ -9,14 +9,15 @@ use super::super::json::{ExtraFields, level_word};
 use super::super::level_scale::LevelScale;
 use super::super::origin_hash::origin_hash;
 use super::super::record::{RecordContext, RecordParser};
+use super::super::row_level;
 use super::super::settings::ParseFormat;
 use super::UnwrapState;
 use super::place::{find_field, text_of};
 use super::sample::{EnvelopeLayout, names_tool};
 use crate::event::time_resolution::{DefaultZone, ZoneState, set_time};
 use crate::event::{
-    Batch, Cell, Field, Levels, NO_TIME, RecordField, Row, RowFlags, SharedOrigin, Span, Value, Wrapping,
-    json,
+    Batch, Cell, Field, Levels, NO_TIME, OutputStream, RecordField, Row, RowFlags, SharedOrigin, Span, Value,
+    Wrapping, json,
 };
 use crate::lexer::date_order::DateOrders;
 use crate::lexer::short_text::split_lines;
@@ -31,11 +32,14 @@ pub(in super::super) fn merge(
     zone: Option<DefaultZone>,
     date_orders: DateOrders,
 ) {
-    if let Some(name) = state.lone_time_field(batch) {
+    // The rows without a line have stayed whole.
+    if let Some(name) = state.only_layout(batch).and_then(|layout| layout.time.as_deref()) {
         let mut zone_state = ZoneState { date_orders, ..ZoneState::default() };
         for at in first..batch.rows.len() {
             let mut row = batch.rows[at];
-            if let time @ Some(_) = time_in_field(batch, &row, name) {
+            if batch.origin(&row).wrapping.is_none()
+                && let time @ Some(_) = time_in_field(batch, &row, name)
+            {
                 set_time(batch, &mut row, time, &mut zone_state, zone);
                 batch.rows[at] = row;
             }
@@ -121,8 +125,10 @@ impl Merger<'_> {
             .filter(|level| line.level.is_none_or(|own| own == *level) || !is_level_of_line(record, layout));
         let mut kept_level = None;
 
-        outer.level = layout.level_of(envelope_level, line.level);
-        if envelope_level.is_some() && outer.level != envelope_level {
+        let is_blank = batch.text.stored(line.raw).trim_ascii().is_empty();
+        outer.level = if is_blank { envelope_level } else { layout.level_of(envelope_level, line.level) };
+        let later = row_level::of_later_records(batch.text.plain(line.raw, &mut Vec::new()));
+        if envelope_level.is_some() && outer.level.max(later) != envelope_level {
             kept_level = level_member(record, outer.raw);
         }
         if line.level.is_none() {
@@ -151,6 +157,7 @@ impl Merger<'_> {
             batch.inner_lines.insert(&line);
         }
         batch.rows[at] = outer;
+        row_level::raise(batch, at, later);
     }
 
     /// Parses a record as without unwrapping, and applies the layout's fields for the time and the level.
@@ -175,6 +182,17 @@ impl Merger<'_> {
         let extra = self.parser.read_line(batch, &mut outer, &mut self.zone_state, context);
         // Only the line can be a line of mcpp's export.
         outer.flags.clear(RowFlags::EXTRACTED);
+
+        if outer.stream == OutputStream::None
+            && let Some(name) = &layout.stream
+        {
+            outer.stream = match text_of(record, name).as_deref() {
+                Some("stdout") => OutputStream::Stdout,
+                Some("stderr") => OutputStream::Stderr,
+                _ => OutputStream::None,
+            };
+            outer.flags.set(RowFlags::STREAM_OF_ENVELOPE);
+        }
 
         let time =
             layout.time.as_deref().and_then(|name| timestamp::parse_time(text_of(record, name)?.as_bytes()));
@@ -202,7 +220,7 @@ fn is_level_of_line(record: &[u8], layout: &EnvelopeLayout) -> bool {
 }
 
 /// The member of a JSON record that states its level, as a field. `raw` is the span of the record.
-fn level_member(record: &[u8], raw: Span) -> Option<RecordField> {
+pub(in super::super) fn level_member(record: &[u8], raw: Span) -> Option<RecordField> {
     let (_, word) = own_level(record)?;
     let mut field = None;
     json::members(record, |member| {
@@ -233,7 +251,7 @@ fn merge_text(batch: &mut Batch, outer: &mut Row, line: &Row, record: &[u8], lay
     }
     // Only the line's own parser can join the wrapped parts of a message.
     let is_wrapped_text = !later.is_empty() && !outer.flags.has(RowFlags::JSON) && outer.level.is_some();
-    if lacks_message || is_wrapped_text || layout.named.line.is_some() {
+    if lacks_message || is_wrapped_text || layout.named.line.is_some() || layout.has_service_prefix() {
         keep_message_as_field(batch, outer, record);
         outer.message = line.message;
         outer.flags.set(RowFlags::SEARCHED_WHOLE);

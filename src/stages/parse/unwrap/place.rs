@@ -6,6 +6,7 @@ use std::ops::Range;
 use serde::{Deserialize, Serialize};
 
 use super::super::formats::{FieldValue, ParsedLine, logfmt};
+use super::service_prefix::ServicePrefix;
 use crate::event::escape::unescape_into;
 use crate::event::json::{self, JsonMember, JsonType};
 
@@ -19,6 +20,8 @@ pub(super) enum LinePlace {
     Field(String),
     /// The text after this many separators. A run of spaces is one separator.
     Rest { separator: u8, count: usize, padding: Padding },
+    /// The text after Skaffold's `[container]` or `[pod container]`.
+    AfterService,
     /// The record is its own line.
     Whole,
 }
@@ -75,6 +78,9 @@ impl LinePlace {
                 let start = start_of_rest(record, *separator, *count, *padding)?;
                 Some(FoundLine { range: start..record.len(), is_escaped: false })
             }
+            LinePlace::AfterService => {
+                Some(FoundLine { range: ServicePrefix::parse(record)?.len..record.len(), is_escaped: false })
+            }
             LinePlace::Whole => {
                 is_structured(record).then_some(FoundLine { range: 0..record.len(), is_escaped: false })
             }
@@ -90,6 +96,7 @@ impl fmt::Display for LinePlace {
             LinePlace::Rest { separator, count, .. } => {
                 write!(f, "after separator {count} ({:?})", char::from(*separator))
             }
+            LinePlace::AfterService => f.write_str("after its server's name in brackets"),
             LinePlace::Whole => f.write_str("is the record"),
         }
     }
@@ -191,6 +198,11 @@ fn to_found(member: JsonMember) -> Option<FoundLine> {
         JsonType::Object | JsonType::Number => Some(FoundLine { range: start..end, is_escaped: false }),
         JsonType::Bool | JsonType::Null | JsonType::Array => None,
     }
+}
+
+/// The names and the stored values of a logfmt line.
+pub(in super::super) fn pairs_of(record: &[u8]) -> impl Iterator<Item = (Vec<u8>, &[u8])> {
+    pairs(record).into_iter().map(|(name, found)| (name.into_bytes(), &record[found.range]))
 }
 
 /// The values of a logfmt line. Its message is called `msg`.

@@ -14,9 +14,10 @@ use super::super::json::level_word;
 use super::super::level_scale::LevelScale;
 use super::super::{line_shape, python_rich};
 use super::place::{FoundLine, LinePlace, Padding, fields, find_field};
+use super::service_prefix::names_servers;
 use crate::event::envelope::EnvelopeFields;
 use crate::event::{Level, Nanos, SECOND, json};
-use crate::input::exports::origin_fields;
+use crate::input::exports::{ListedRecords, OriginFields};
 use crate::lexer::export_line::is_whole_export_line;
 use crate::lexer::{ansi, timestamp};
 use crate::sorting::{IntoMap as _, SharedSort as _};
@@ -56,6 +57,11 @@ pub(super) struct EnvelopeLayout {
     pub level: Option<String>,
     pub server: Option<String>,
     pub container: Option<String>,
+    #[serde(default)]
+    pub stream: Option<String>,
+    /// The catalog lists these records, and so decides their origins.
+    #[serde(default)]
+    pub is_listed: bool,
     /// The levels that envelopes have whatever their lines say, because they stand for the stream.
     stream_levels: BTreeSet<Level>,
     /// The prefixes of the sample's lines, without their digits.
@@ -250,20 +256,24 @@ impl EnvelopeLayout {
             return None;
         }
 
+        let listed = ListedRecords::like(records[0].text);
         let (mut lines, evidence) = match &named.line {
             Some(name) => (vec![LinePlace::Field(name.clone())], evidence_of_field(&records, name)),
+            None if names_servers(sample, |line| Signs::of(line).has_time) => {
+                (vec![LinePlace::AfterService], Evidence::default())
+            }
             None => find_line_fields(&records)
                 .or_else(|| find_text_field(&records))
+                .or_else(|| find_listed_line(&records, listed.as_ref()?))
                 .or_else(|| find_prefix(&records))
                 .unwrap_or_default(),
         };
         let is_log = !lines.is_empty() || is_most(&records, |record| has_role(record, is_message_or_level));
         let time = named.time.clone().or_else(|| find_time(&records).filter(|_| is_log));
         let level = named.level.clone().or_else(|| find_level(&records).filter(|_| is_log || time.is_some()));
-        let (server, container) = match lines.is_empty() {
-            true => (None, None),
-            false => origin_fields(|name| is_most(&records, |record| record.fields.contains_key(name))),
-        };
+        let has =
+            |name: &str| !lines.is_empty() && is_most(&records, |record| record.fields.contains_key(name));
+        let OriginFields { server, container, stream } = OriginFields::find(listed.as_ref(), has);
         let server = named.server.clone().or(server);
 
         let description = describe(&lines, [("time", &time), ("level", &level), ("server", &server)])?;
@@ -285,6 +295,8 @@ impl EnvelopeLayout {
             level,
             server,
             container,
+            stream,
+            is_listed: listed.is_some() && named.server.is_none(),
             stream_levels: evidence.stream_levels(),
             prefixes,
             description,
@@ -296,6 +308,11 @@ impl EnvelopeLayout {
         self.time
             .as_deref()
             .filter(|_| self.lines == [LinePlace::Whole] && self.level.is_none() && self.server.is_none())
+    }
+
+    /// Whether each line follows the name of its server.
+    pub(super) fn has_service_prefix(&self) -> bool {
+        self.lines == [LinePlace::AfterService]
     }
 
     pub(super) fn find_line(&self, record: &[u8]) -> Option<FoundLine> {
@@ -344,7 +361,7 @@ pub fn find_fields(sample: &[&[u8]]) -> EnvelopeFields {
             .next()?
         {
             LinePlace::Field(name) => Some(name),
-            LinePlace::Rest { .. } | LinePlace::Whole => None,
+            LinePlace::Rest { .. } | LinePlace::AfterService | LinePlace::Whole => None,
         });
     let time = names(&records).into_iter().find(|name| has_times(&records, name));
     let level = names(&records).into_iter().find(|name| has_levels(&records, name));
@@ -478,6 +495,18 @@ fn find_line_fields(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Ev
     evidence
         .exceeds(share, records.len())
         .then(|| (chosen.into_iter().map(LinePlace::Field).collect(), evidence))
+}
+
+/// The field in which the catalog expects the line, for lines that show no sign of a log.
+fn find_listed_line(
+    records: &[SampledRecord<'_>],
+    listed: &ListedRecords,
+) -> Option<(Vec<LinePlace>, Evidence)> {
+    let is_text =
+        |name: &str| is_most(records, |record| record.fields.get(name).is_some_and(|found| found.is_escaped));
+    let name = listed.line_field(is_text)?;
+    let evidence = evidence_of_field(records, &name);
+    Some((vec![LinePlace::Field(name)], evidence))
 }
 
 /// The texts beside the line that every record has, and that have several values, but few.

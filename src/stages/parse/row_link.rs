@@ -1,0 +1,117 @@
+//! Compares the envelopes of two rows, so that the joiner needs to know no shipper and no export.
+//!
+//! A record keeps only the envelope of its first row. A blank line proves nothing by its text, so its row may join only if
+//! it has no other field to lose.
+
+use std::collections::BTreeMap;
+
+use super::formats::{LineTime, parse_time};
+use super::unwrap::pairs_of;
+use crate::event::envelope::{CONTINUATION, FURTHER_LINE, text_members};
+use crate::event::json::{self, JsonType};
+use crate::event::{Nanos, SECOND, SharedOrigin, Wrapping};
+use crate::stages::fields::key_aliases::{KeyRole, role};
+
+/// The keys under which shippers and services number each row.
+const BOOKKEEPING: [&str; 8] = ["offset", "insertId", "eventId", "_id", "uid", "seq", "sequence", "__CURSOR"];
+
+/// An object below a longer path is compared as a whole.
+const MAX_PATH_LEN: usize = 100;
+
+/// What the envelopes show about a line and the open record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum RowLink {
+    /// Nothing, so the text decides.
+    Unknown,
+    /// A service has stored them as one row with one level.
+    SameRow,
+    /// They have different writers.
+    Apart,
+    /// The line is blank, and the record has all fields of its row.
+    SameFields,
+    /// The line is blank, and its row has a field or a time that the record lacks.
+    OwnFields,
+}
+
+impl RowLink {
+    /// `first` is the origin of the open record, if there is one.
+    pub(super) fn between(first: Option<&SharedOrigin>, own: &SharedOrigin, is_blank: bool) -> RowLink {
+        let first = first.map_or("", |origin| &origin.envelope);
+        match own.wrapping {
+            Some(Wrapping::Export) if own.envelope == CONTINUATION => RowLink::SameRow,
+            Some(_) if is_blank => RowLink::of_blank_line(first.as_bytes(), own.envelope.as_bytes()),
+            // A shipper may relay several files under one tag.
+            None if first != own.envelope && text_members(first) != text_members(&own.envelope) => {
+                RowLink::Apart
+            }
+            _ => RowLink::Unknown,
+        }
+    }
+
+    fn of_blank_line(first: &[u8], own: &[u8]) -> RowLink {
+        let own = fields_of(own);
+        if own.values().all(|value| to_time(value).is_some()) {
+            return RowLink::Unknown;
+        }
+
+        let first = fields_of(first);
+        let is_known =
+            own.iter().all(|(name, value)| first.get(name).is_some_and(|other| is_same(value, other)));
+        if is_known { RowLink::SameFields } else { RowLink::OwnFields }
+    }
+}
+
+/// Whether a row would lose a field by joining the record that has the origin `first`.
+pub(super) fn has_own_fields(first: Option<&SharedOrigin>, own: &SharedOrigin) -> bool {
+    RowLink::between(first, own, true) == RowLink::OwnFields
+}
+
+/// Whether a line is the second or a later one of an export's row.
+pub(super) fn is_inner_line(origin: &SharedOrigin) -> bool {
+    origin.envelope == CONTINUATION || origin.envelope == FURTHER_LINE
+}
+
+/// The values of an envelope by their paths, without the line, the empty ones and [`BOOKKEEPING`].
+fn fields_of(envelope: &[u8]) -> BTreeMap<Vec<u8>, &[u8]> {
+    let mut fields = BTreeMap::new();
+    if envelope.starts_with(b"{") {
+        add_members(envelope, b"", &mut fields);
+    } else {
+        fields.extend(pairs_of(envelope));
+    }
+
+    fields.retain(|path, value| {
+        let key = path.rsplit(|byte| *byte == b'.').next().unwrap_or(path);
+        let is_line = matches!(role(path), Some(KeyRole::Message(0) | KeyRole::Log));
+        let is_empty = matches!(value.trim_ascii(), b"" | br"\n" | br"\r\n");
+        !is_line && !is_empty && !BOOKKEEPING.iter().any(|known| key.eq_ignore_ascii_case(known.as_bytes()))
+    });
+    fields
+}
+
+fn add_members<'a>(object: &'a [u8], parent: &[u8], fields: &mut BTreeMap<Vec<u8>, &'a [u8]>) {
+    json::members(object, |member| {
+        let path = [parent, &object[member.key.0..member.key.1]].concat();
+        let value = &object[member.value.0..member.value.1];
+        match member.kind {
+            JsonType::Null => {}
+            JsonType::Object if path.len() < MAX_PATH_LEN => {
+                add_members(value, &[&path[..], b"."].concat(), fields)
+            }
+            JsonType::String => _ = fields.insert(path, &value[1..value.len() - 1]),
+            _ => _ = fields.insert(path, value),
+        }
+    });
+}
+
+/// Two lines of one record may be up to a second apart.
+fn is_same(a: &[u8], b: &[u8]) -> bool {
+    a == b || to_time(a).zip(to_time(b)).is_some_and(|(a, b)| a.abs_diff(b) <= SECOND.unsigned_abs())
+}
+
+fn to_time(value: &[u8]) -> Option<Nanos> {
+    match parse_time(value)? {
+        LineTime::Known(time) | LineTime::Local(time) if value.len() >= "1773111600".len() => Some(time),
+        _ => None,
+    }
+}
