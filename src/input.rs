@@ -17,6 +17,7 @@ use crate::event::{Batch, BoxFuture, Field, Nanos, Presence, Schema};
 
 pub mod backlog_limit;
 pub mod block_index;
+mod dated_names;
 pub mod decode;
 mod dir_stamp;
 pub(crate) mod exports;

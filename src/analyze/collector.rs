@@ -20,7 +20,7 @@ pub fn log_name(batch: &Batch) -> &str {
         std::env::current_dir().map(|dir| dir.join("").display().to_string()).unwrap_or_default()
     });
 
-    let name = &batch.partition.name;
+    let name = batch.partition.server_name();
     name.strip_prefix(&*WORKING_DIR).unwrap_or(name)
 }
 

@@ -193,7 +193,7 @@ impl EvidenceScanner {
                     .as_deref()
                     .or(origin.origin.container.as_deref())
                     .or(origin.origin.deployment.as_deref());
-                let key = key.unwrap_or(&batch.partition.name);
+                let key = key.unwrap_or(batch.partition.server_name());
                 scratch.entry(key.into()).or_default().merge(seen);
             }
         }

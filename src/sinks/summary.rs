@@ -172,7 +172,7 @@ impl SummaryCounts {
                 at
             }
             Some(name) => self.deployment_index(name, template, false),
-            None => self.deployment_index(&batch.partition.name, template, true),
+            None => self.deployment_index(batch.partition.server_name(), template, true),
         }
     }
 

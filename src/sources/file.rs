@@ -235,11 +235,17 @@ impl PathsProvider for GlobPaths {
                 }
             });
         let key: Arc<str> = path.to_string_lossy().into();
+        let name = original.map_or(key.clone(), |name| name.as_str().into());
+
+        let mut origin = SharedOrigin::new(origin);
+        if let Some(undated) = self.unwrapped.as_ref().and_then(|files| files.undated.get(&*name)) {
+            Arc::make_mut(&mut origin).undated_name = Some(undated.clone());
+        }
         Some(FileTarget {
             path: path.into(),
-            name: original.map_or(key.clone(), |name| name.as_str().into()),
+            name,
             key,
-            origin: SharedOrigin::new(origin),
+            origin,
             backlog: Some(backlog),
             tracks_streams: false,
             container: None,

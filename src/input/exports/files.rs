@@ -12,9 +12,9 @@ use std::time::{Duration, SystemTime};
 use tempfile::TempDir;
 
 use super::{Export, ExportOptions, HEAD_BYTES, report_damage};
-use crate::input::Shutdown;
 use crate::input::block_index::{is_exported, is_indexed};
 use crate::input::file_reader::{decompress_stream, is_tar, is_zip};
+use crate::input::{Shutdown, dated_names};
 use crate::sorting::SharedSort as _;
 use crate::telemetry::Progress;
 use crate::text::human::blank_controls;
@@ -35,6 +35,8 @@ pub(crate) struct UnwrappedFiles {
     pub(crate) paths: Vec<PathBuf>,
     /// The name that the user knows each temporary file by.
     pub(crate) names: HashMap<PathBuf, String>,
+    /// For the names that differ from another only by a date, the name without it.
+    pub(crate) undated: HashMap<String, String>,
     /// The exports and bundles, which must not be read beside their contents.
     pub(crate) replaced: HashSet<PathBuf>,
     dir: Option<TempDir>,
@@ -54,8 +56,14 @@ impl UnwrappedFiles {
         for path in paths {
             work.add(&path, &path.to_string_lossy(), 0);
         }
-        work.files.paths.shared_sort();
-        work.files
+
+        let mut files = work.files;
+        files.paths.shared_sort();
+        let name_of = |path: &PathBuf| {
+            files.names.get(path).cloned().unwrap_or_else(|| path.to_string_lossy().into_owned())
+        };
+        files.undated = dated_names::group(files.paths.iter().map(name_of));
+        files
     }
 }
 

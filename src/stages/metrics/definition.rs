@@ -346,7 +346,7 @@ impl SeriesKeys<'_> {
 /// partition's name.
 pub fn deployment_of(batch: &Batch, origin: usize) -> Cow<'_, str> {
     let origin = &batch.origins[origin].origin;
-    let name = origin.counted_as().unwrap_or(&batch.partition.name);
+    let name = origin.counted_as().unwrap_or(batch.partition.server_name());
     let name = &name[..name.floor_char_boundary(MAX_VALUE_BYTES)];
     // Without a name, the identity allocates only for a scope.
     let scope = batch.server_id(origin, String::new());
