@@ -20,7 +20,7 @@ mod seek;
 
 pub use background::LogReader;
 pub use inputs::backend_source;
-pub use outcome::{Completeness, ReadOutcome};
+pub use outcome::{Completeness, Layouts, ReadOutcome};
 pub use period::Period;
 pub use planned_read::{Extent, LogReadError, PlannedRead, ReadOptions, SinkErrors};
 pub use request::{LINES, LastMetrics, LogRequest};

@@ -24,11 +24,12 @@ use crate::fleet::project_fix::is_service;
 use crate::platform::deployment::ContainerState;
 use crate::platform::select::Selection;
 use crate::platform::{Deployment, SharedBackend, compose, mcp_detection, self_container};
+use crate::reading::Layouts;
 use crate::reading::Period;
 use crate::reading::arguments::{Arguments, Subject};
 use crate::sorting::SharedSort as _;
 use crate::text::human;
-use report::{DoctorReport, Layouts, to_output};
+use report::{DoctorReport, to_output};
 use summary::Summary;
 
 mod desktop;
@@ -114,7 +115,7 @@ pub fn run(args: &DoctorArgs) -> CommandResult {
     }
 
     let mut reports = Vec::new();
-    let mut layouts = Layouts::new();
+    let mut layouts = Layouts::default();
     let mut code = DONE;
     if arguments.has_recordings() {
         (reports, layouts, code) = diagnose_recordings(flags, &arguments, period)?;
@@ -144,8 +145,11 @@ fn show(args: &DoctorArgs, reports: &[DoctorReport], layouts: &Layouts, code: u8
             let colours = has_colour(args.color);
             let zone = args.input.shown_zone().unwrap_or(DefaultZone::Fixed(0));
             let texts: Vec<String> = reports.iter().map(|report| report.to_text(zone, colours)).collect();
-            let describe = |(log, layout)| human::blank_controls(&format!("{log}: {layout}")) + "\n";
-            let decided = String::from_iter(layouts.iter().map(describe));
+            let describe = |(log, layout): (&String, &String)| {
+                let account = layouts.rows.get(log).map(|rows| format!("  {rows}\n")).unwrap_or_default();
+                human::blank_controls(&format!("{log}: {layout}")) + "\n" + &account
+            };
+            let decided = String::from_iter(layouts.descriptions.iter().map(describe));
             Vec::from_iter([decided].into_iter().filter(|text| !text.is_empty()).chain(texts)).join("\n")
         }
     })

@@ -1,9 +1,11 @@
 //! Notices the logs that `parse` has not understood, the records that it may have misread, and the fields that no
 //! record has. Each would look like health.
 
+mod banner;
 mod doubt;
 mod error_mark;
 mod level_evidence;
+mod row_account;
 mod tally;
 
 use std::collections::BTreeMap;
@@ -17,6 +19,9 @@ use crate::telemetry::Progress;
 use crate::text::human::blank_controls;
 use crate::text::human::{bytes, clean};
 use crate::wording::count;
+use banner::BannerSigns;
+pub use row_account::RowAccount;
+use row_account::RowTotals;
 use tally::Tally;
 pub use tally::{Question, WatchedFilter};
 
@@ -41,6 +46,7 @@ struct Seen {
     logs: BTreeMap<String, Option<Box<LogSample>>>,
     /// Whether each log has a record that names no other deployment.
     has_own_records: BTreeMap<String, bool>,
+    rows: BTreeMap<String, RowTotals>,
 }
 
 #[derive(Debug, Default)]
@@ -51,6 +57,7 @@ struct LogSample {
     joined: u64,
     has_meaning: bool,
     is_table: bool,
+    banner: BannerSigns,
 }
 
 impl InputWatch {
@@ -75,6 +82,8 @@ impl InputWatch {
 
     fn observe_format(&self, batch: &Batch) {
         let seen = &mut *self.lock();
+        seen.rows.entry(batch.partition.name.clone()).or_default().add(batch);
+
         if batch.partition.identity == Identity::Container
             || batch.partition.origin.origin.container.is_some()
         {
@@ -85,7 +94,7 @@ impl InputWatch {
                 let deployment = batch.origin(row).origin.deployment.as_ref();
                 row.alive() && deployment.is_none_or(|name| *name == batch.partition.name)
             };
-            *seen.has_own_records.entry(batch.partition.name.clone()).or_default() |=
+            *seen.has_own_records.entry(batch.partition.server_name().to_owned()).or_default() |=
                 batch.rows.iter().any(is_own);
         }
         let entry = seen.logs.entry(batch.partition.name.clone()).or_insert_with(|| Some(Box::default()));
@@ -99,7 +108,11 @@ impl InputWatch {
             || batch.rows.iter().any(|row| row.timestamp != NO_TIME || row.engine_time != NO_TIME);
         if log.has_meaning && !log.is_table && log.lines > log.joined + 1 {
             *entry = None;
-        } else if log.first_line.is_empty() {
+            return;
+        }
+
+        log.banner.add(batch.text.buf(), log.lines.saturating_sub(log.joined));
+        if log.first_line.is_empty() {
             log.first_line = quote(batch.text.buf());
         }
     }
@@ -166,12 +179,17 @@ impl InputWatch {
             let reason = match log.lines <= log.joined + 1 && log.bytes > HUGE_RECORD {
                 true => format!("it is one record of {}", bytes(log.bytes)),
                 false if log.is_table => "it is a table without the columns `time` and `message`".to_owned(),
-                false if log.has_meaning => return None,
+                false if log.has_meaning || log.banner == BannerSigns::Greeting => return None,
                 false => "it has no times and no levels".to_owned(),
             };
             Some((name.clone(), format!("{reason}, and starts with: {}", log.first_line)))
         };
         self.lock().logs.iter().filter_map(describe).collect()
+    }
+
+    /// What has become of a log's rows.
+    pub fn row_account(&self, log: &str) -> Option<RowAccount> {
+        self.lock().rows.get(log).map(RowTotals::to_account)
     }
 
     /// A hint for each field that no record has.

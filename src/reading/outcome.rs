@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
 
 use crate::engine::RunOutcome;
-use crate::engine::input_watch::InputWatch;
+use crate::engine::input_watch::{InputWatch, RowAccount};
 use crate::telemetry::Progress;
 use crate::wording::count;
 
@@ -113,7 +113,18 @@ impl ReadOutcome {
     }
 
     /// How each log that is no plain one was read, by its name.
-    pub fn layouts(&self) -> BTreeMap<String, String> {
-        self.progress.layouts.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    pub fn layouts(&self) -> Layouts {
+        let descriptions = self.progress.layouts.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let account_of = |log: &String| Some((log.clone(), self.watch.as_ref()?.row_account(log)?));
+        Layouts { rows: descriptions.keys().filter_map(account_of).collect(), descriptions }
     }
+}
+
+/// How the logs that are no plain ones were read, by their names.
+#[derive(Debug, Default)]
+pub struct Layouts {
+    /// Where their records have their parts.
+    pub descriptions: BTreeMap<String, String>,
+    /// What has become of their rows.
+    pub rows: BTreeMap<String, RowAccount>,
 }

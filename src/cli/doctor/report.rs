@@ -1,19 +1,15 @@
 //! The whole diagnosis of one deployment or file, with every fix, as text and as JSON.
 
-use std::collections::BTreeMap;
-
 use crate::cli::terminal::terminal_width;
 use crate::coverage::{Diagnosis, Evidence, Installation, SIGNALS, SignalCoverage, diagnose, rules};
 use crate::event::time_resolution::DefaultZone;
 use crate::event::{Nanos, time};
 use crate::fleet::client_access::ClientAccess;
 use crate::platform::Deployment;
+use crate::reading::Layouts;
 use crate::text::human;
 use crate::text::human::table::{Colour, wrap};
 use crate::text::json_yaml::{Members, object, to_json};
-
-/// How each log that is no plain one was read, by its name.
-pub(super) type Layouts = BTreeMap<String, String>;
 
 /// The result for one deployment or file.
 pub(super) struct DoctorReport {
@@ -127,9 +123,11 @@ impl DoctorReport {
 
 pub(super) fn to_output(reports: &[DoctorReport], layouts: &Layouts) -> String {
     let deployments = Vec::from_iter(reports.iter().map(DoctorReport::to_object));
-    match layouts.is_empty() {
+    match layouts.descriptions.is_empty() {
         true => to_json(&object! { deployments: deployments }),
-        false => to_json(&object! { deployments: deployments, layouts: layouts }),
+        false => to_json(
+            &object! { deployments: deployments, layouts: &layouts.descriptions, rows: &layouts.rows },
+        ),
     }
 }
 

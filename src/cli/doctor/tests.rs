@@ -226,7 +226,7 @@ mcp [31m-a : FastMCP, 40 records since 1970-01-01 00:00 UTC
       mcp.add_middleware(DetailedTimingMiddleware())
 "
     );
-    let json: Json = serde_json::from_str(&to_output(&[report], &Layouts::new())).unwrap();
+    let json: Json = serde_json::from_str(&to_output(&[report], &Layouts::default())).unwrap();
     let one = &json["deployments"][0];
     assert_eq!(one["server"], "fastmcp");
     assert_eq!(one["errors"]["notation"], "error");

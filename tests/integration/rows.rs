@@ -1,0 +1,281 @@
+//! Each row of a download becomes a record or a part of one, with its fields, its level and its origin.
+
+use serde_json::{Value, json};
+
+use crate::harness::choices::Choices;
+use crate::harness::{ProcessOutput, mcpp, test_dir, wait_until, write_file};
+
+const TRACEBACK: &str = "Traceback (most recent call last):\n  File \"a.py\", line 1, in b\nKeyError: 'c'";
+
+fn run_on(text: &str, words: &[&str]) -> ProcessOutput {
+    let dir = test_dir();
+    write_file(dir.path(), "shop.log", text);
+    mcpp(words).args(["shop.log"]).current_dir(dir.path()).output().assert_code(0)
+}
+
+fn column(events: &[Value], key: &str) -> Value {
+    events.iter().map(|event| event[key].clone()).collect()
+}
+
+fn line(level: &str) -> String {
+    format!("2026-05-04 15:00:00,100 - api - {level} - order stored")
+}
+
+fn to_lines(rows: impl IntoIterator<Item = Value>) -> String {
+    rows.into_iter().map(|row| format!("{row}\n")).collect()
+}
+
+/// A row as a service has it.
+struct Stored {
+    text: String,
+    level: &'static str,
+    status: u32,
+    server: usize,
+}
+
+/// The rows in listed and unlisted layouts, a millisecond apart, each with a member that no layout knows.
+fn forms_of(rows: &[Stored]) -> Vec<String> {
+    let records = |time: &str, line: &str| {
+        let to_record = |(number, row): (usize, &Stored)| {
+            json!({
+                time: format!("2026-05-04T15:00:{:02}.{:03}Z", number / 1000, number % 1000),
+                line: row.text,
+                "level": row.level,
+                "code": row.status,
+                "service": format!("shop{}", row.server),
+                "zq": { "row": number },
+            })
+        };
+        Vec::from_iter(rows.iter().enumerate().map(to_record))
+    };
+    let to_cells = |record: &Value| {
+        let cell = |key: &str| format!("\"{}\"", record[key].as_str().unwrap().replace('"', "\"\""));
+        format!("{},{}\n", ["time", "message", "level", "service"].map(cell).join(","), record["code"])
+    };
+
+    vec![
+        to_lines(records("timestamp", "message")),
+        to_lines(records("at", "out")),
+        to_lines(records("timestamp", "textPayload")),
+        to_lines(records("@timestamp", "message").into_iter().map(|record| json!({ "_source": record }))),
+        format!("{:#}", json!(records("TimeUTC", "message"))),
+        json!({ "events": records("timestamp", "message") }).to_string(),
+        json!({ "page": { "items": records("at", "out") } }).to_string(),
+        "time,message,level,service,code\n".to_owned()
+            + &String::from_iter(records("time", "message").iter().map(to_cells)),
+    ]
+}
+
+#[test]
+fn the_account_balances_with_empty_messages_and_many_origins() {
+    for (servers, records) in [(1, 100), (1000, 1200)] {
+        let mut choices = Choices(servers as u64);
+        let mut rows = Vec::new();
+        for number in 0..records {
+            let (texts, status) = match choices.below(4) {
+                0 => (vec![String::new()], 500),
+                1 => (vec![line("ERROR"), "    at pay (shop.js:1:2)".to_owned()], 0),
+                2 => (vec![format!("{}\n{TRACEBACK}", line("ERROR"))], 0),
+                _ => (vec![line("INFO")], 0),
+            };
+            rows.extend(texts.into_iter().map(|text| Stored {
+                text,
+                level: "info",
+                status,
+                server: number % servers,
+            }));
+        }
+        let requests = rows.iter().filter(|row| row.status == 500).count();
+        let expected = json!({ "rows": rows.len(), "split": 0, "records": records, "joined": rows.len() - records, "blank": 0 });
+
+        for form in forms_of(&rows) {
+            let report = run_on(&form, &["doctor", "--format=json"]).json_document();
+            assert_eq!(
+                report["rows"].as_object().and_then(|logs| logs.values().next()),
+                Some(&expected),
+                "{form:.300}"
+            );
+
+            let found =
+                run_on(&form, &["logs", "--format=json", "--where=code == 500 and exists(timestamp)"]).json();
+            assert_eq!(found.len(), requests, "{form:.300}");
+        }
+    }
+}
+
+#[test]
+fn a_row_has_the_worst_level_of_its_text() {
+    let texts = [
+        format!("{}\n{TRACEBACK}", line("INFO")),
+        format!("{}\n{TRACEBACK}", line("WARNING")),
+        format!("{}\n{}", line("INFO"), line("CRITICAL")),
+        format!("{}\nand more", line("INFO")),
+    ];
+    let rows = texts.map(|text| Stored { text, level: "error", status: 0, server: 0 });
+
+    for form in forms_of(&rows) {
+        let events = run_on(&form, &["logs", "--format=json"]).json();
+        assert_eq!(column(&events, "level"), json!(["ERROR", "WARN", "FATAL", "INFO"]), "{form}");
+    }
+}
+
+#[test]
+fn a_blank_row_does_not_split_a_traceback() {
+    let chained = format!(
+        "{}\n{TRACEBACK}\n\nDuring handling of the above exception, another exception occurred:\n\n{TRACEBACK}\n",
+        line("ERROR")
+    );
+    let log = (line("INFO") + "\n").repeat(9) + &chained;
+    let rows = Vec::from_iter(log.lines().map(|text| Stored {
+        text: text.to_owned(),
+        level: "info",
+        status: 0,
+        server: 0,
+    }));
+
+    for form in forms_of(&rows) {
+        assert_eq!(run_on(&form, &["logs", "--format=json", "--level=error"]).json().len(), 1, "{form}");
+    }
+}
+
+#[test]
+fn a_lines_level_outranks_that_of_stderr_however_few_have_one() {
+    let row = |level: &str, text: &str| json!({ "timestamp": "2026-05-04T15:00:00Z", "level": level, "message": text });
+    let of_stderr = [
+        &line("INFO"),
+        "INFO:     Started",
+        &line("WARNING"),
+        &line("ERROR"),
+        "no route",
+        "Info: is missing",
+    ];
+    let log =
+        to_lines(vec![row("info", "starting"); 300]) + &to_lines(of_stderr.map(|text| row("error", text)));
+
+    let events = run_on(&log, &["logs", "--format=json"]).json();
+    assert_eq!(column(&events[300..], "level"), json!(["INFO", "INFO", "WARN", "ERROR", "ERROR", "ERROR"]));
+    assert_eq!(events[300]["record.level"], "error");
+    assert_eq!(run_on(&log, &["logs", "--format=json", "--where=level == WARN"]).json().len(), 1);
+}
+
+fn run_pipeline(log: &str) -> Vec<Value> {
+    let dir = test_dir();
+    write_file(dir.path(), "shop.log", log);
+    let pipeline = "sources: { in: { file: { paths: [shop.log] } } }\nstages: [ { parse: { unwrap: true } } ]\n\
+                    sinks: { out: { console: { format: json } } }\n";
+    mcpp(["run", "--once", &write_file(dir.path(), "app.yaml", pipeline)]).output().assert_code(0).json()
+}
+
+#[test]
+fn filebeats_file_has_the_same_origins_and_streams_by_every_route() {
+    for text in [line("ERROR"), "order stored".to_owned()] {
+        let log = to_lines(["stdout", "stderr", "stdout"].map(|stream| {
+            json!({
+                "@timestamp": "2026-05-04T15:00:00.100Z",
+                "@metadata": { "beat": "filebeat" },
+                "kubernetes": { "pod": { "name": "shop-7d4b9c6f88-x7k2p" }, "container": { "name": "app" } },
+                "stream": stream,
+                "message": text,
+            })
+        }));
+        let dir = test_dir();
+        let follower =
+            mcpp(["logs", "--follow", "--format=json", &write_file(dir.path(), "a.log", &log)]).start();
+        wait_until("the records", || follower.stdout_so_far().lines().count() == 3);
+
+        for mut events in [
+            run_on(&log, &["logs", "--format=json"]).json(),
+            mcpp(["logs", "--format=json", "-"]).stdin(log.clone()).output().json(),
+            follower.stop().json(),
+            run_pipeline(&log),
+        ] {
+            events.sort_by_key(|event| event["stream"].to_string());
+            assert_eq!(column(&events, "stream"), json!(["stderr", "stdout", "stdout"]), "{events:?}");
+            assert_eq!(events[0]["deployment"], "shop");
+            assert_eq!(events[0]["container"], "shop-7d4b9c6f88-x7k2p/app");
+        }
+    }
+}
+
+#[test]
+fn a_pipeline_unwraps_any_number_of_containers() {
+    let shipped = |number: usize| {
+        let key = if number.is_multiple_of(2) { "out" } else { "text" };
+        format!("shop{number:04}-1  | {}\n", json!({ "host": "a", key: line("ERROR") }))
+    };
+
+    let events = run_pipeline(&String::from_iter((0..1500).map(shipped)));
+    assert_eq!(events.iter().filter(|event| event["level"] == "ERROR").count(), 1500);
+}
+
+#[test]
+fn a_name_in_brackets_is_a_server_only_with_evidence() {
+    let info = line("INFO");
+    for (log, servers) in [
+        (format!("[shop] {info}\n[till] ready\n"), json!(["shop", "till"])),
+        ("[shop-7d4b9c6f88-x7k2p app] ready\n".to_owned(), json!(["shop"])),
+        (
+            "Starting deploy...\nWatching for changes...\n[shop] ready\n".to_owned(),
+            json!([null, null, "shop"]),
+        ),
+        (format!("[shop] {info}\n[shop] {info}\n"), json!([null, null])),
+        ("[db] INFO ready\n[http] INFO ready\n".to_owned(), json!([null, null])),
+        (format!("[main] {info}\n[worker-1] {info}\n"), json!([null, null])),
+    ] {
+        assert_eq!(column(&run_on(&log, &["logs", "--format=json"]).json(), "deployment"), servers, "{log}");
+    }
+}
+
+#[test]
+fn daily_files_are_one_server_and_keep_their_names() {
+    let dir = test_dir();
+    for name in ["shop.log", "shop.2026-05-02.log", "shop.2026-05-03.log", "till.2026-05-03.log"] {
+        write_file(dir.path(), name, format!("{} in {name}\n", line("ERROR")));
+    }
+    let run = |words: &[&str]| mcpp(words).args(["./", "--format=json"]).current_dir(dir.path()).output();
+
+    for command in ["analyze", "doctor"] {
+        assert_eq!(run(&[command]).json_document()["deployments"].as_array().unwrap().len(), 2, "{command}");
+    }
+    assert_eq!(run(&["query", "stats count() by @file"]).json().len(), 4);
+}
+
+#[test]
+fn a_call_has_the_name_in_the_parameters_beside_its_method() {
+    for (context, name) in [
+        (json!({ "method": "tools/call", "data": { "name": "ship" } }), json!("ship")),
+        (
+            json!({ "method": "tools/call", "client": { "name": "a" }, "sent": { "name": "ship", "arguments": {} } }),
+            json!("ship"),
+        ),
+        (json!({ "method": "prompts/get", "data": { "name": "ship", "arguments": {} } }), Value::Null),
+    ] {
+        let record = json!({ "level": "info", "message": "Received: tools/call", "context": context });
+        let events = run_on(&to_lines([record]), &["logs", "--format=json"]).json();
+        assert_eq!(events[0]["tool"], name, "{context}");
+    }
+}
+
+#[test]
+fn a_clients_entries_may_have_unknown_members() {
+    let entry = |key: &str, text: &str| json!({ "attempt": 1, "event": "dial", key: text, "timestamp": "2026-05-04T15:00:00.000Z", "sessionId": "1", "cwd": "/" });
+    let log = to_lines([entry("debug", "Starting connection"), entry("error", "Server stderr: no database")]);
+
+    assert_eq!(run_on(&log, &["logs", "--format=json"]).messages(), ["Starting connection", "no database"]);
+}
+
+#[test]
+fn a_banner_is_no_unknown_format() {
+    run_on("Shop MCP Server v1.2 running on stdio\nAllowed directories: [ '/data' ]\n", &["analyze"])
+        .assert_no_stderr();
+
+    for log in [
+        "a|b|c\n",
+        "{\"a\":1}\n",
+        "Bus trap\n",
+        "Shop is running\nIllegal instruction\n",
+        &"Still running\n".repeat(50),
+    ] {
+        run_on(log, &["analyze"]).assert_stderr_contains("was not understood");
+    }
+}
