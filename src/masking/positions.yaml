@@ -120,3 +120,13 @@
   literals: [mnemonic, MNEMONIC, phrase]
   pattern: '(?i:mnemonic|(?:seed|recovery)[ _]phrase)[''"]? ?[:=] ?[''"]?((?:[a-z]{3,8} ){11,23}[a-z]{3,8})'
   example: 'mnemonic: ([a-z]{5} ){11}[a-z]{5}'
+
+- issuer: A password with blanks in a connection string
+  literals: [';Pwd=', ';PWD=', ';Password=']
+  pattern: ';(?:Pwd|PWD|Password)=([^;=\s''"{$<]+(?: [^;=\s]+){1,4});'
+  example: 'User ID=sa;Pwd=[a-z]{6} [a-z]{6};'
+
+- issuer: Redis, in its handshake and its settings
+  literals: ['o 3 auth', 'O 3 AUTH', masterauth, requirepass]
+  pattern: '(?i:hello 3 auth \S+ |"set" "(?:masterauth|requirepass)" ")([^\s''"\\]+)'
+  example: '(hello 3 auth default |"SET" "masterauth" ")[a-z]{8}'
