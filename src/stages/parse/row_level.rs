@@ -4,8 +4,7 @@ use super::continuation::ContinuationState;
 use super::formats::{self, ParsedLine, logfmt, own_level};
 use super::python_rich;
 use super::record::{analyse_first_line, level_from_prefix};
-use super::unwrap::level_member;
-use crate::event::{Batch, Cell, Field, Level, RowFlags};
+use crate::event::{Batch, Cell, Field, Level, RecordField, RowFlags, Span, json};
 use crate::lexer::ansi;
 use crate::stages::fields::record_fields;
 
@@ -81,6 +80,20 @@ pub(super) fn prefer_lines(batch: &mut Batch, first: usize) {
     }
 }
 
+/// The member of a JSON record that states its level, as a field. `raw` is the span of the record.
+pub(super) fn level_member(record: &[u8], raw: Span) -> Option<RecordField> {
+    let (_, word) = own_level(record)?;
+    let mut field = None;
+    json::members(record, |member| {
+        if (member.value.0..member.value.1).contains(&word.start) {
+            let key = raw.slice(member.key.0, member.key.1).escaped(true);
+            field =
+                Some(RecordField { key, value: Cell::Text(raw.slice(word.start, word.end).escaped(true)) });
+        }
+    });
+    field
+}
+
 fn is_error_key(key: &[u8]) -> bool {
     let key = key.to_ascii_lowercase();
     ERROR_KEYS.iter().any(|start| key.starts_with(start.as_bytes()))
@@ -88,6 +101,11 @@ fn is_error_key(key: &[u8]) -> bool {
 
 /// The level in a logger's header. A level alone is none, because a message may start with `Info: ` or `Warning: `.
 fn of_whole_line(text: &[u8]) -> Option<Level> {
+    // Each such header has a colon, or else is indented below the last time.
+    if !text.starts_with(b" ") && !text.contains(&b':') {
+        return None;
+    }
+
     let mut line = Vec::new();
     ansi::strip_into(text.split(|byte| *byte == b'\n').next()?, &mut line);
     if let Some(header) = python_rich::parse_header(&line) {

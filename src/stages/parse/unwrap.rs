@@ -18,7 +18,7 @@ use std::sync::Arc;
 use rustc_hash::FxHashMap;
 use serde::{Deserialize, Serialize};
 
-pub(super) use merge::{level_member, merge};
+pub(super) use merge::merge;
 pub(super) use place::pairs_of;
 pub use sample::find_fields;
 

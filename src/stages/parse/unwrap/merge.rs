@@ -16,8 +16,8 @@ use super::place::{find_field, text_of};
 use super::sample::{EnvelopeLayout, names_tool};
 use crate::event::time_resolution::{DefaultZone, ZoneState, set_time};
 use crate::event::{
-    Batch, Cell, Field, Levels, NO_TIME, OutputStream, RecordField, Row, RowFlags, SharedOrigin, Span, Value,
-    Wrapping, json,
+    Batch, Cell, Field, Levels, NO_TIME, OutputStream, RecordField, Row, RowFlags, SharedOrigin, Value,
+    Wrapping,
 };
 use crate::lexer::date_order::DateOrders;
 use crate::lexer::short_text::split_lines;
@@ -129,7 +129,7 @@ impl Merger<'_> {
         outer.level = if is_blank { envelope_level } else { layout.level_of(envelope_level, line.level) };
         let later = row_level::of_later_records(batch.text.plain(line.raw, &mut Vec::new()));
         if envelope_level.is_some() && outer.level.max(later) != envelope_level {
-            kept_level = level_member(record, outer.raw);
+            kept_level = row_level::level_member(record, outer.raw);
         }
         if line.level.is_none() {
             outer.flags.set(RowFlags::LEVEL_OF_ENVELOPE);
@@ -186,9 +186,9 @@ impl Merger<'_> {
         if outer.stream == OutputStream::None
             && let Some(name) = &layout.stream
         {
-            outer.stream = match text_of(record, name).as_deref() {
-                Some("stdout") => OutputStream::Stdout,
-                Some("stderr") => OutputStream::Stderr,
+            outer.stream = match batch.own_value(&outer, name.as_bytes()) {
+                Value::Text(b"stdout") | Value::Escaped(b"stdout") => OutputStream::Stdout,
+                Value::Text(b"stderr") | Value::Escaped(b"stderr") => OutputStream::Stderr,
                 _ => OutputStream::None,
             };
             outer.flags.set(RowFlags::STREAM_OF_ENVELOPE);
@@ -217,20 +217,6 @@ fn is_level_of_line(record: &[u8], layout: &EnvelopeLayout) -> bool {
         Some(line.range.contains(&own_level(record)?.1.start))
     };
     !record.starts_with(b"{") && is_inside().unwrap_or(false)
-}
-
-/// The member of a JSON record that states its level, as a field. `raw` is the span of the record.
-pub(in super::super) fn level_member(record: &[u8], raw: Span) -> Option<RecordField> {
-    let (_, word) = own_level(record)?;
-    let mut field = None;
-    json::members(record, |member| {
-        if (member.value.0..member.value.1).contains(&word.start) {
-            let key = raw.slice(member.key.0, member.key.1).escaped(true);
-            field =
-                Some(RecordField { key, value: Cell::Text(raw.slice(word.start, word.end).escaped(true)) });
-        }
-    });
-    field
 }
 
 /// Appends the lines that have joined the first one to the envelope's text and message. An envelope without a message
