@@ -406,6 +406,7 @@ impl Batch {
     }
 
     /// The columns in creation order.
+    #[inline]
     pub fn columns(&self) -> &[(Field, Column)] {
         &self.columns
     }

@@ -6,12 +6,12 @@ use super::key_path::{KeyPath, PathMatch};
 use super::value::Value;
 use crate::lexer::escape::unescape_into;
 pub use crate::lexer::json::*;
-use crate::lexer::short_text::is_utf8;
+use crate::lexer::short_text::{is_short_and_plain, is_utf8};
 
 /// A member's key without its escapes. Python escapes every letter outside ASCII, and PHP every slash.
 pub fn key_of(object: &[u8], m: JsonMember) -> Cow<'_, [u8]> {
     let key = &object[m.key.0..m.key.1];
-    if !key.contains(&b'\\') {
+    if is_short_and_plain(key) || !key.contains(&b'\\') {
         return key.into();
     }
     let mut plain = Vec::new();

@@ -55,42 +55,53 @@ impl<'a> KeyPath<'a> {
     }
 
     /// Compares the path with a key without escapes.
-    #[inline]
+    #[inline(always)]
     pub fn match_key(self, key: &[u8]) -> PathMatch<'a> {
         if !self.may_match(key) {
             return PathMatch::Unrelated;
         }
+        if self.reach == PathReach::Wildcards {
+            return self.match_parts(key);
+        }
 
-        let mut in_path = 0;
-        let mut in_key = 0;
-        loop {
-            match (self.text.get(in_path), key.get(in_key)) {
-                (Some(b'*'), _) if self.has_wildcard_at(in_path) => {
-                    in_key += first_part(&key[in_key..]).len()
-                }
-                (Some(wanted), Some(found)) if wanted == found => in_key += 1,
-                (None, None) => return PathMatch::Covers { len: in_key },
-                (None, Some(b'.')) if self.reach >= PathReach::DottedKeys => {
-                    return PathMatch::Covers { len: in_key };
-                }
-                (Some(b'.'), None) => {
-                    return PathMatch::Enters(KeyPath { text: &self.text[in_path + 1..], ..self });
-                }
-                _ => return PathMatch::Unrelated,
-            }
-            in_path += 1;
+        // The ends rule out most keys faster than their bytes do.
+        let len = self.text.len().min(key.len());
+        match self.match_ends(len, key, len) {
+            PathMatch::Unrelated => PathMatch::Unrelated,
+            found if self.text[..len] == key[..len] => found,
+            _ => PathMatch::Unrelated,
         }
     }
 
-    fn has_wildcard_at(self, at: usize) -> bool {
-        self.reach == PathReach::Wildcards
-            && matches!(self.text[..at], [] | [.., b'.'])
-            && first_part(&self.text[at..]) == b"*"
+    /// Compares part by part, so that a `*` can match any.
+    fn match_parts(self, key: &[u8]) -> PathMatch<'a> {
+        let is_dot = |byte: &u8| *byte == b'.';
+        let mut in_path = 0;
+        let mut in_key = 0;
+        for (wanted, found) in self.text.split(is_dot).zip(key.split(is_dot)) {
+            if wanted != found && wanted != b"*" {
+                return PathMatch::Unrelated;
+            }
+            in_path += wanted.len() + 1;
+            in_key += found.len() + 1;
+        }
+        self.match_ends(in_path - 1, key, in_key - 1)
+    }
+
+    /// The relation of a path and a key that agree up to these offsets, at which one of them ends.
+    #[inline(always)]
+    fn match_ends(self, in_path: usize, key: &[u8], in_key: usize) -> PathMatch<'a> {
+        match (&self.text[in_path..], &key[in_key..]) {
+            ([], []) => PathMatch::Covers { len: in_key },
+            ([], [b'.', ..]) if self.reach >= PathReach::DottedKeys => PathMatch::Covers { len: in_key },
+            ([b'.', rest @ ..], []) => PathMatch::Enters(KeyPath { text: rest, ..self }),
+            _ => PathMatch::Unrelated,
+        }
     }
 
     /// Like [`KeyPath::match_key`], but enters only a value that can have members. `json` is the value, or empty for a
     /// scalar. `a.*` covers the object `a` as a whole.
-    #[inline]
+    #[inline(always)]
     pub fn match_member(self, key: &[u8], json: &[u8]) -> PathMatch<'a> {
         let found = self.match_key(key);
         let PathMatch::Enters(rest) = found else { return found };
@@ -108,11 +119,6 @@ impl<'a> KeyPath<'a> {
     pub fn covers(self, name: &[u8]) -> bool {
         matches!(self.match_key(name), PathMatch::Covers { .. })
     }
-}
-
-#[inline(always)]
-fn first_part(name: &[u8]) -> &[u8] {
-    &name[..name.iter().position(|byte| *byte == b'.').unwrap_or(name.len())]
 }
 
 #[cfg(test)]

@@ -184,7 +184,10 @@ impl BoundPath {
 
     /// Looks up one spelling of the path.
     pub fn resolve_as(&self, batch: &Batch, row: usize, path: KeyPath<'static>) -> ResolvedPath {
-        let is_assigned = !matches!(batch.assigned_value(row, self.path.field), Value::Missing);
+        let field = self.path.field;
+        let has_store = field.known().is_some() || batch.columns().iter().any(|(other, _)| *other == field);
+        let is_assigned = has_store && !matches!(batch.assigned_value(row, field), Value::Missing);
+
         let mut found = ResolvedPath {
             path,
             is_assigned,

@@ -22,19 +22,19 @@ pub fn has_key(batch: &Batch, pair: usize, name: &str) -> bool {
 }
 
 /// The first of these pairs of a row that a path covers or enters.
+#[inline(always)]
 fn find_related<'p>(
     batch: &Batch,
     row: usize,
-    pairs: Range<usize>,
+    mut pairs: Range<usize>,
     path: KeyPath<'p>,
 ) -> Option<(usize, PathMatch<'p>)> {
-    let text = batch.text.view();
-    let mut scratch = Vec::new();
-    for (at, pair) in batch.pairs[pairs.clone()].iter().enumerate() {
-        if !path.may_match(text.onwards(pair.key)) && !pair.key.is_empty() {
-            continue;
-        }
+    loop {
+        let at = pairs.start + find_initial(batch, &batch.pairs[pairs.clone()], path)?;
+        let pair = &batch.pairs[at];
+        pairs.start = at + 1;
 
+        let mut scratch = Vec::new();
         let key = batch.text.plain(pair.key, &mut scratch);
         let json = match pair.value {
             Cell::Json(span) => batch.text.stored(span),
@@ -47,10 +47,21 @@ fn find_related<'p>(
             && key == Field::EVENT_KIND.name().as_bytes()
             && key != path.text;
         if !matches!(found, PathMatch::Unrelated) && !is_built_in {
-            return Some((pairs.start + at, found));
+            return Some((at, found));
         }
     }
-    None
+}
+
+/// The index of the first key that may start as the path does. Most keys need no further look.
+#[inline(always)]
+fn find_initial(batch: &Batch, pairs: &[RecordField], path: KeyPath<'_>) -> Option<usize> {
+    let text = batch.text.view();
+    match path.text.first() {
+        None | Some(b'*' | b'.') => (!pairs.is_empty()).then_some(0),
+        Some(&initial) => pairs.iter().position(|pair| {
+            text.onwards(pair.key).first().is_some_and(|first| *first == initial || *first == b'\\')
+        }),
+    }
 }
 
 /// Visits the values that a path covers, in the record's order. One that is a whole pair comes with the pair's index.
@@ -68,7 +79,8 @@ pub fn visit(
             PathMatch::Unrelated => {}
             PathMatch::Covers { len } => {
                 let mut scratch = Vec::new();
-                let below = &batch.text.plain(batch.pairs[pair].key, &mut scratch)[len..];
+                let key = batch.pairs[pair].key;
+                let below = if len == key.len() { &[] } else { &batch.text.plain(key, &mut scratch)[len..] };
                 visit(CoveredValue { value, below, is_in_list: false }, Some(pair));
             }
             PathMatch::Enters(inner) => {
