@@ -7,7 +7,7 @@ import releases
 
 
 class ProfileOptions(unittest.TestCase):
-    def test_each_option_is_toml(self):
+    def test_each_option_is_toml(self) -> None:
         options = [tomllib.loads(option.removeprefix("--config=")) for option in releases.profile_options()]
         packages = [option["profile"]["dev"].get("package") for option in options]
 
