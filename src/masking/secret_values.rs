@@ -46,8 +46,6 @@ struct Grammar {
     argument: Regex,
     /// The same for an XML element.
     element: Regex,
-    /// A colon and a version of three numbers.
-    version: Regex,
     /// The pairs of a `Cookie` header.
     cookies: Regex,
     /// A type or a constructor, up to the string or the bracket with its value.
@@ -73,7 +71,6 @@ static GRAMMAR: LazyLock<Grammar> = LazyLock::new(|| {
         element: regex(
             r"^ (?: \x20[^<>]*[^<>/] | \x22 | </\w+> \s* <(?i:value|string) )? > \s* (?: <!\[CDATA\[ )?",
         ),
-        version: regex(r#"^ :v? \d{1,2} \. \d{1,3} \. \d{1,3} (?: [\s"'@] | $ )"#),
         cookies: regex(r#"^ (?:b?\\*["'])? (?: [\w.-]+ = [^\s;"'\\]* (?:;\x20?)? )+"#),
         wrapper: regex(
             r#"^ (?: (?: string\(\d+\) | \(string\)\x20\(len=\d+\) | String | \+ ) \x20?
@@ -530,12 +527,6 @@ fn find_nested(text: &[u8], open: usize, report: Report<'_>) -> usize {
 fn is_segment(text: &[u8], name: &Range<usize>) -> bool {
     match (&text[..name.start], &text[name.clone()]) {
         (_, b"pw") => true,
-        // A package and its version.
-        (_, package)
-            if !package.ends_with(b"password") && GRAMMAR.version.is_match(window(text, name.end)) =>
-        {
-            true
-        }
         ([.., b':'], logger) => logger.contains(&b'.') && logger.ends_with(b"s"),
         _ => false,
     }
