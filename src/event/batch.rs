@@ -818,6 +818,10 @@ impl Batch {
     pub fn value_in<'a>(&'a self, column: &'a Column, row: u32) -> Value<'a> {
         match column {
             Column::All(constant) => constant.as_value(),
+            // A column in which every row has a cell needs no search.
+            Column::Sparse(cells) if cells.get(row as usize).is_some_and(|(own, _)| *own == row) => {
+                self.cell_value(cells[row as usize].1)
+            }
             Column::Sparse(cells) => match cells.binary_search_by_key(&row, |(r, _)| *r) {
                 Ok(at) => self.cell_value(cells[at].1),
                 Err(_) => Value::Missing,

@@ -218,9 +218,15 @@ impl Text {
     }
 
     /// The unescaped bytes of a span. Uses `scratch` only if there are escapes.
+    #[inline]
     pub fn plain<'a>(&'a self, span: Span, scratch: &'a mut Vec<u8>) -> &'a [u8] {
         let stored = self.stored(span);
-        if !span.is_escaped() || is_short_and_plain(stored) || memchr::memchr(b'\\', stored).is_none() {
+        if span.is_escaped() { Text::unescaped(stored, scratch) } else { stored }
+    }
+
+    #[inline(never)]
+    fn unescaped<'a>(stored: &'a [u8], scratch: &'a mut Vec<u8>) -> &'a [u8] {
+        if is_short_and_plain(stored) || memchr::memchr(b'\\', stored).is_none() {
             return stored;
         }
         scratch.clear();

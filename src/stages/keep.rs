@@ -190,12 +190,9 @@ impl KeptParts {
         self.pairs.clear();
         self.paths.clear();
         for name in names {
-            let found = name.resolve(batch, row);
+            let Some(found) = name.resolve_covered(batch, row) else { continue };
             if let Some(pair) = found.only_pair {
                 self.pairs.push(pair);
-                continue;
-            }
-            if !found.covers_any() {
                 continue;
             }
 

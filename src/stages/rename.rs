@@ -272,7 +272,7 @@ struct MovedValue {
 struct TakenValues {
     values: Vec<MovedValue>,
     /// The paths that the current row must still lose, each with the index of its rename.
-    old_paths: Vec<(usize, KeyPath<'static>)>,
+    old_paths: Vec<(usize, ResolvedPath)>,
     buffer: Vec<u8>,
 }
 
@@ -288,12 +288,12 @@ impl TakenValues {
                 &found,
             );
             if has_moved && found.covers_any() && !one.source.has_namesake(batch, row, &found) {
-                self.old_paths.push((at, found.path));
+                self.old_paths.push((at, found));
             }
         }
 
-        for (at, path) in self.old_paths.drain(..) {
-            moves[at].remove_source(batch, row, path);
+        for (at, found) in self.old_paths.drain(..) {
+            moves[at].remove_source(batch, row, &found);
         }
     }
 
@@ -384,7 +384,8 @@ impl<'a> Move<'a> {
     }
 
     /// Removes the values that have been read. A key of exactly the old name is the only one, and leaves its placeholder.
-    fn remove_source(&self, batch: &mut Batch, row: usize, path: KeyPath<'_>) {
+    fn remove_source(&self, batch: &mut Batch, row: usize, found: &ResolvedPath) {
+        let path = found.path;
         let is_old = |batch: &Batch, pair: usize| batch.text.view().equals(batch.pairs[pair].key, path.text);
         let Some(last) = record_fields::range(batch, row).rfind(|pair| is_old(batch, *pair)) else {
             return self.source.edit(batch, row, path, JsonEdit::Remove);
@@ -392,6 +393,9 @@ impl<'a> Move<'a> {
 
         if self.is_into_record {
             batch.pairs[last].key = self.placeholder;
+            if found.only_pair.is_some() {
+                return;
+            }
         }
         record_fields::retain(batch, row, |batch, pair| !is_old(batch, pair));
     }

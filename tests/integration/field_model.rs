@@ -252,3 +252,20 @@ fn paths_cover_every_store_but_no_other_field() {
         assert_eq!(shaped(line, stages), expected, "{stages}");
     }
 }
+
+#[test]
+fn renames_of_a_name_and_of_one_below_it_are_warned_about() {
+    for (renames, warning) in [
+        ("a: x, a.b: y", "`a.b` is below `a`, whose rename may keep a copy"),
+        ("x: a, y: a.b", "`a.b` is below `a`, whose rename may overwrite"),
+    ] {
+        let dir = test_dir();
+        let pipeline = format!(
+            "sources: {{ in: {{ stdin: {{}} }} }}\nstages: [ parse: auto, rename: {{ {renames} }} ]\nsinks: {{ out: {{ console: {{}} }} }}"
+        );
+        mcpp(["check", &write_file(dir.path(), "p.yaml", pipeline)])
+            .output()
+            .assert_code(0)
+            .assert_stderr_contains(warning);
+    }
+}

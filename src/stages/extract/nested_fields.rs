@@ -51,7 +51,8 @@ const OPERANDS: &[&str] = &["request", "req", "function", "action", "target"];
 /// Compares without regard to case, `_` and `-`.
 fn is_one_of(word: &[u8], list: &[&str]) -> bool {
     let letters = || word.iter().filter(|b| !matches!(b, b'_' | b'-')).map(u8::to_ascii_lowercase);
-    list.iter().any(|known| letters().eq(known.bytes()))
+    let initial = letters().next();
+    list.iter().any(|known| known.bytes().next() == initial && letters().eq(known.bytes()))
 }
 
 fn is_scope(word: &[u8]) -> bool {

@@ -184,13 +184,31 @@ impl BoundPath {
 
     /// Looks up one spelling of the path.
     pub fn resolve_as(&self, batch: &Batch, row: usize, path: KeyPath<'static>) -> ResolvedPath {
-        let field = self.path.field;
-        let has_store = field.known().is_some() || batch.columns().iter().any(|(other, _)| *other == field);
-        let is_assigned = has_store && !matches!(batch.assigned_value(row, field), Value::Missing);
+        let mut found = self.find_values(batch, row, path);
+        self.complete(batch, row, &mut found);
+        found
+    }
 
+    /// Like [`BoundPath::resolve`], but only for a path that covers anything beside the field's assigned value.
+    #[inline]
+    pub fn resolve_covered(&self, batch: &Batch, row: usize) -> Option<ResolvedPath> {
+        if self.path.is_of_record() {
+            return Some(self.resolve(batch, row)).filter(ResolvedPath::covers_any);
+        }
+
+        let mut found = self.find_values(batch, row, self.path.as_written());
+        if found.covers_any() {
+            self.complete(batch, row, &mut found);
+        }
+        found.covers_any().then_some(found)
+    }
+
+    /// Looks in the record and in the other fields' columns.
+    #[inline(always)]
+    fn find_values(&self, batch: &Batch, row: usize, path: KeyPath<'static>) -> ResolvedPath {
         let mut found = ResolvedPath {
             path,
-            is_assigned,
+            is_assigned: false,
             has_exact: false,
             has_dotted: false,
             has_listed: false,
@@ -198,17 +216,25 @@ impl BoundPath {
         };
         record_fields::visit(batch, row, path, |covered, pair| found.add(covered, pair));
         self.visit_columns(batch, row, path, &mut |covered| found.add(covered, None));
+        found
+    }
+
+    /// Looks for the field's assigned value, and decides whether the path covers the dotted keys.
+    #[inline(always)]
+    fn complete(&self, batch: &Batch, row: usize, found: &mut ResolvedPath) {
+        let field = self.path.field;
+        let has_store = field.known().is_some() || batch.columns().iter().any(|(other, _)| *other == field);
+        found.is_assigned = has_store && !matches!(batch.assigned_value(row, field), Value::Missing);
 
         let is_read_by_parse = || {
             self.path.field.alias_target().is_some() && batch.has_value(row, self.path.field, self.path.name)
         };
         if found.has_dotted
-            && path.reach == PathReach::DottedKeys
-            && (is_assigned || found.has_exact || is_read_by_parse())
+            && found.path.reach == PathReach::DottedKeys
+            && (found.is_assigned || found.has_exact || is_read_by_parse())
         {
             found.path.reach = PathReach::Lists;
         }
-        found
     }
 
     /// Whether the record's key of this name is another field than the built-in one, as `record.level` is beside `level`.

@@ -65,7 +65,7 @@ fn find_initial(batch: &Batch, pairs: &[RecordField], path: KeyPath<'_>) -> Opti
 }
 
 /// Visits the values that a path covers, in the record's order. One that is a whole pair comes with the pair's index.
-#[inline]
+#[inline(always)]
 pub fn visit(
     batch: &Batch,
     row: usize,
