@@ -30,6 +30,7 @@ pub mod engine;
 pub mod engine_watch;
 pub mod event;
 pub mod expr;
+pub mod grammar;
 pub mod health;
 pub mod input;
 pub mod lexer;

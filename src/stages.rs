@@ -26,8 +26,8 @@ pub mod unnest;
 pub mod watch;
 pub mod when;
 
+pub use crate::grammar::key_aliases::field_for_key;
 pub use fields::field_writer::read_only_reason;
-pub use fields::key_aliases::field_for_key;
 
 use serde_json::Value;
 

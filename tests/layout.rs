@@ -25,7 +25,7 @@ const LAYERS: &[&[&str]] = &[
     &["deploy", "health", "relay"],
     &["activity"],
     &["checkpoint", "masking", "metrics", "platform", "text"],
-    &["net", "skipping"],
+    &["grammar", "net", "skipping"],
     &["event", "config"],
     &["lexer", "sorting", "telemetry", "wording"],
 ];
@@ -34,7 +34,7 @@ const LAYERS: &[&[&str]] = &[
 const BESIDE: [(&str, &str); 3] = [("deploy", "trends"), ("health", "alerts"), ("relay", "cli")];
 
 /// The grammar of log headers is recursive: a format may embed another one.
-const RECURSIVE: &str = "stages::parse::formats";
+const RECURSIVE: &str = "grammar::formats";
 
 /// These modules are deterministic, so they must not use clocks, files or sockets.
 const PURE: &[&str] = &[
@@ -43,6 +43,7 @@ const PURE: &[&str] = &[
     "activity",
     "health",
     "coverage",
+    "grammar",
     "masking",
     "skipping",
     "event/time_resolution",

@@ -13,6 +13,7 @@ use crate::event::{
     Batch, Buffer, DynStageState, Event, EventKey, FlushReason, Identity, NO_TIME, Nanos, PartitionId,
     RowFlags, Text,
 };
+use crate::grammar::level_scale::low_digit;
 use crate::input::DynDecoder;
 use crate::input::backlog_limit::{
     Outline, OutlinedRecord, SKIPPED_RECORDS, Trial, TrialEvent, TrialParser, TrialStages,
@@ -22,7 +23,6 @@ use crate::skipping::Word;
 use crate::skipping::block_search::BlockSearch;
 use crate::sorting::SharedSort as _;
 use crate::stages::extract::Extract;
-use crate::stages::parse::low_digit;
 use crate::text::ndjson;
 
 use super::stage_runner::{self, BatchInput};

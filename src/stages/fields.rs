@@ -3,7 +3,6 @@
 pub mod export_keys;
 pub mod field_path;
 pub mod field_writer;
-pub mod key_aliases;
 pub mod keyed_state;
 pub mod labels;
 pub mod record_fields;

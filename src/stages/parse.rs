@@ -5,20 +5,16 @@
 //! * A joined record is limited in bytes and lines. An oversized record is split, flagged and counted.
 //!
 //! [`multiline`] groups lines using the rules in [`continuation`]. [`record`] parses each record with [`json`],
-//! [`python_rich`], [`formats`] or a [`custom_pattern`].
+//! [`python_rich`](crate::grammar::python_rich), [`formats`] or a [`custom_pattern`].
 
 mod continuation;
 mod custom_pattern;
-pub mod formats;
 mod interleaved;
 mod json;
-mod level_scale;
 mod line_prefix;
-mod line_shape;
 mod literal_filter;
 mod multiline;
 mod origin_hash;
-mod python_rich;
 mod record;
 mod row_level;
 mod row_link;
@@ -32,7 +28,6 @@ use std::sync::{Arc, OnceLock};
 
 use regex::bytes::Regex;
 
-pub use level_scale::low_digit;
 pub use literal_filter::LiteralFilter;
 pub use settings::{
     CsvOptions, CsvSettings, DateOrder, GrokPatterns, Multiline, PairOptions, ParseOptions, ParseSettings,
@@ -51,12 +46,13 @@ use crate::event::{
     Batch, Field, FlushReason, Identity, Level, Levels, NO_TIME, Nanos, Presence, Row, RowFlags, Schema,
     Wrapping,
 };
+use crate::grammar::formats;
+use crate::grammar::formats::pairs::PairSyntax;
 use crate::lexer::date_order::DateOrders;
 use crate::masking::secret_names::mentions_secret;
 use crate::skipping::RequiredLiterals;
 use crate::stages::watch::{StepList, Steps};
 use custom_pattern::{PatternError, PatternRule};
-use formats::pairs::PairSyntax;
 use multiline::{MultilineBatch, MultilineScratch};
 use settings::ParseFormat;
 

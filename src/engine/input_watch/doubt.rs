@@ -2,11 +2,11 @@
 
 use super::error_mark::{Place, place_of_error};
 use crate::event::{Batch, Cell, Field, Level, NO_TIME, RecordField, RowFlags, Value};
+use crate::grammar::formats::own_level;
+use crate::grammar::key_aliases::{KeyRole, role};
+use crate::grammar::level_scale::low_digit;
 use crate::lexer::literals;
 use crate::stages::extract::duration::unit_of_key;
-use crate::stages::fields::key_aliases::{KeyRole, role};
-use crate::stages::parse::formats::own_level;
-use crate::stages::parse::low_digit;
 use crate::wording::count;
 
 /// A reason to distrust what a record seems to say.

@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 use regex::bytes::{Captures, Regex};
 
 use crate::event::Level;
-use crate::stages::fields::key_aliases::{KeyRole, role};
+use crate::grammar::key_aliases::{KeyRole, role};
 
 /// The bytes on each side of a word that decide its place.
 const REACH: usize = 400;

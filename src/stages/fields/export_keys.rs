@@ -3,9 +3,9 @@
 //! The test is stricter for container logs: servers may write a similar format, and mcpp rarely reads its own output
 //! there.
 
-use super::key_aliases::{KeyRole, role};
 use crate::event::Level;
 use crate::event::json::{self, JsonMember, JsonType};
+use crate::grammar::key_aliases::{KeyRole, role};
 use crate::lexer::export_line::SEQUENCE_KEY;
 
 /// The leading keys of an exported line, in order; see `text/ndjson.rs`.

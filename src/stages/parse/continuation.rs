@@ -17,30 +17,30 @@ mod phase;
 mod prefixed;
 mod runtimes;
 
-pub use exception_message::{awaits_frames, is_call_frame};
+pub use exception_message::awaits_frames;
 pub use first_line::FirstLine;
 pub use phase::SavedContinuation;
 
 use serde::{Deserialize, Serialize};
 
 use markers::{
-    ends_with_open_bracket, gives_detail, is_ascii_art, is_database_note, is_frame, is_gc_report,
-    is_go_builtin_call, is_group_end, is_java_exception, is_monolog_stack, is_numbered_frame, is_pair,
-    is_pem_line, is_register, is_strong_continuation, mentions_validation_error, parse_jul_second_line,
-    pem_line_budget, starts_record, starts_traceback,
+    ends_with_open_bracket, gives_detail, is_ascii_art, is_database_note, is_gc_report, is_go_builtin_call,
+    is_group_end, is_java_exception, is_monolog_stack, is_numbered_frame, is_pair, is_pem_line, is_register,
+    is_strong_continuation, is_tool_line, mentions_validation_error, parse_jul_second_line, pem_line_budget,
+    starts_record, starts_traceback,
 };
 
 use phase::Phase;
 use runtimes::Runtime;
 
-use super::formats;
 use super::line_prefix::may_have_prefix;
-use super::line_shape::{
-    indent, is_blank, is_documented_tool_line, is_exception, is_go_function, is_goroutine, is_labelled,
-    is_python_warning, is_script_line, is_tool_line, starts_box, trim_end,
-};
-use super::python_rich;
 use crate::event::Level;
+use crate::grammar::formats;
+use crate::grammar::line_shape::{
+    indent, is_blank, is_documented_tool_line, is_exception, is_frame, is_go_function, is_goroutine,
+    is_labelled, is_python_warning, is_script_line, starts_box, trim_end,
+};
+use crate::grammar::python_rich;
 use crate::lexer::literals;
 
 /// Maximum number of weak continuation lines.

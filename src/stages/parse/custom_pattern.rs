@@ -18,7 +18,6 @@ use std::sync::OnceLock;
 
 use regex::bytes::Regex;
 
-use super::formats;
 use super::json::ExtraFields;
 use crate::config::units::{self, Unit};
 use crate::config::{Diags, Settings};
@@ -26,6 +25,7 @@ use crate::event::time_resolution::{DefaultZone, ZoneState, set_time};
 use crate::event::{
     Batch, Cell, Field, FieldType, Level, Presence, RecordField, Row, RowFlags, Schema, Span,
 };
+use crate::grammar::formats;
 use columns::CsvLayout;
 use matcher::{Exhausted, Groups, Matcher};
 

@@ -3,10 +3,10 @@
 //! A record is complete when its container's next one starts, which may be hours later in the log. So the open record of a
 //! quiet container is closed once the others have clearly moved on, and each batch is put back into the order of its lines.
 
-use super::formats::LineTime;
 use super::state::{OpenRecordState, ParseState};
 use super::unwrap::first_time;
 use crate::event::{Batch, Identity, MINUTE, NO_TIME, Nanos, Row, SECOND};
+use crate::grammar::formats::LineTime;
 
 /// The time after which no further line of a record is expected, by the log's own times or by the clock.
 const QUIET_TIME: Nanos = SECOND;

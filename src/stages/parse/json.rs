@@ -21,12 +21,12 @@ use times::{is_in_seconds, read_request_start, read_time};
 use crate::event::json::{self, JsonMember, JsonType};
 use crate::event::{Batch, Cell, Identity, Level, Levels, RecordField, Row, Span, Text, Value};
 
-use super::formats::LineTime;
-use super::level_scale::LevelScale;
+use crate::grammar::formats::LineTime;
+use crate::grammar::key_aliases::{AMBIGUOUS_RANK, KeyRole, role};
+use crate::grammar::level_scale::{LevelScale, level_word};
 use crate::lexer::client_entry::ClientEntry;
 use crate::lexer::short_text::{BLOCK, is_utf8};
 use crate::lexer::timestamp::TimeReader;
-use crate::stages::fields::key_aliases::{AMBIGUOUS_RANK, KeyRole, role};
 
 /// Parsed values that are stored in columns rather than in the row.
 #[derive(Clone, Copy, Debug, Default)]
@@ -530,20 +530,4 @@ fn decorated_level(text: &[u8], m: &JsonMember) -> Option<(Level, JsonMember)> {
     let stop = start + text[start..end].iter().take_while(|b| b.is_ascii_alphabetic()).count();
     let level = level_word(&text[start..stop], b"", text, LevelScale::default())?;
     (skip_decoration(stop)? == end).then_some((level, JsonMember { value: (start - 1, stop + 1), ..*m }))
-}
-
-/// `info`, `INFO+2`, `"6"`, Google's `DEFAULT` (none).
-pub(super) fn level_word(word: &[u8], key: &[u8], record: &[u8], scale: LevelScale) -> Option<Level> {
-    if let Some(level) = Level::parse(word) {
-        return Some(level);
-    }
-    match word {
-        // NestJS and winston.
-        b"log" => Some(Level::Info),
-        b"http" => Some(Level::Debug),
-        // Elasticsearch.
-        b"DEPRECATION" => Some(Level::Warn),
-        _ => Level::parse_with_offset(word)
-            .or_else(|| scale.level_of(std::str::from_utf8(word).ok()?.parse().ok()?, key, record)),
-    }
 }

@@ -4,8 +4,8 @@
 
 use memchr::{memchr, memmem, memrchr};
 
-use super::formats::{self, LineTime};
-use super::line_shape::{is_documented_tool_line, is_exception};
+use crate::grammar::formats::{self, LineTime};
+use crate::grammar::line_shape::{is_documented_tool_line, is_exception};
 
 /// Maximum length of a server's name.
 const MAX_NAME_BYTES: usize = 100;

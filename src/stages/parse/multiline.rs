@@ -20,22 +20,23 @@ use rustc_hash::FxHashSet;
 
 use super::super::Scan;
 use super::continuation::{ContinuationState, RecordClass};
-use super::formats::ParsedLine;
 use super::json::ExtraFields;
-use super::level_scale::LevelScale;
 use super::line_prefix::starts_with_progress;
-use super::line_shape::{is_blank, is_call_line, is_documented_tool_line, trim_end};
 use super::origin_hash::writer_hash;
 use super::record::{RecordContext, RecordParser, finish_record};
 use super::row_link::{self, RowLink};
 use super::settings::{Multiline, ParseFormat};
 use super::state::{MAX_SLOTS, OpenRecordState, ParseState, StreamState};
-use super::{Parse, formats, interleaved};
+use super::{Parse, interleaved};
 use crate::event::NO_TIME;
 use crate::event::{
     Batch, Cell, Column, DropReason, Field, FileLead, FlushReason, Identity, Levels, Nanos, OutputStream,
     Row, RowFlags, SharedOrigin, Span, Text, escape,
 };
+use crate::grammar::formats;
+use crate::grammar::formats::ParsedLine;
+use crate::grammar::level_scale::LevelScale;
+use crate::grammar::line_shape::{is_blank, is_call_line, is_documented_tool_line, trim_end};
 use crate::lexer::ansi::{self, ESC};
 use exported_lines::is_export_line;
 use join_decision::{JoinDecision, JoinFacts};

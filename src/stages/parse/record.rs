@@ -14,18 +14,18 @@ use memchr::memchr;
 
 use super::continuation::FirstLine;
 use super::continuation::{ContinuationState, RecordClass};
-use super::formats;
-use super::formats::{FieldValue, LineTime, ParsedLine, logfmt};
 use super::json::{ExtraFields, JsonReader, JsonRecord};
-use super::level_scale::LevelScale;
 use super::line_prefix;
-use super::line_shape::{self, trim_end};
-use super::python_rich;
 use super::settings::ParseFormat;
 use crate::event::time_resolution::{self, DefaultZone, ZoneState, set_time};
 use crate::event::{
     Batch, Cell, Levels, Origin, OutputStream, RecordField, Row, RowFlags, SharedOrigin, Span, Text,
 };
+use crate::grammar::formats;
+use crate::grammar::formats::{FieldValue, LineTime, ParsedLine, logfmt};
+use crate::grammar::level_scale::LevelScale;
+use crate::grammar::line_shape::{self, trim_end};
+use crate::grammar::python_rich;
 use crate::lexer::short_text::split_lines;
 
 mod disconnect;

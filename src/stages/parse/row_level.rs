@@ -1,10 +1,10 @@
 //! The level that the text inside a service's row has by itself.
 
 use super::continuation::ContinuationState;
-use super::formats::{self, ParsedLine, logfmt, own_level};
-use super::python_rich;
 use super::record::{analyse_first_line, level_from_prefix};
 use crate::event::{Batch, Cell, Field, Level, RecordField, RowFlags, Span, json};
+use crate::grammar::formats::{self, ParsedLine, logfmt, own_level};
+use crate::grammar::python_rich;
 use crate::lexer::ansi;
 use crate::stages::fields::record_fields;
 

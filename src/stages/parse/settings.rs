@@ -8,11 +8,11 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::custom_pattern::{PatternRule, columns};
-use super::formats::pairs::PairSyntax;
 use crate::config::toggle::Toggle;
 use crate::config::units::Size;
 use crate::config::{Diags, Settings};
 use crate::event::envelope::EnvelopeFields;
+use crate::grammar::formats::pairs::PairSyntax;
 
 /// Joins the lines of a record (stack traces, wrapped and indented lines, PEM keys) and extracts its time, level,
 /// logger, message and fields. Write a format name (`parse: auto`) or a map, for example

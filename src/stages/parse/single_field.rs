@@ -9,7 +9,6 @@ use serde::Deserialize;
 
 use super::Parse;
 use super::json::{ExtraFields, push_members};
-use super::level_scale::LevelScale;
 use super::record::{RecordContext, RecordParser};
 use super::settings::{ParseFormat, ParseOptions};
 use crate::config::{Diags, Settings};
@@ -20,6 +19,7 @@ use crate::event::{
 };
 use crate::expr::field_refs;
 use crate::expr::json_builder::JsonBuilder;
+use crate::grammar::level_scale::LevelScale;
 use crate::lexer::date_order::DateOrders;
 use crate::stages::fields::field_writer::FieldWriter;
 use crate::stages::fields::record_fields;

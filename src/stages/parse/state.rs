@@ -12,13 +12,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::continuation::{ContinuationState, SavedContinuation};
-use super::level_scale::LevelScale;
 use super::unwrap::{SavedDecision, UnwrapState};
 use crate::event::level::LevelScales;
 use crate::event::time_resolution::ZoneState;
 use crate::event::{
     EventKey, FileOffset, Nanos, Origin, OutputStream, SharedOrigin, StageState, Wrapping, escape,
 };
+use crate::grammar::level_scale::LevelScale;
 
 /// Maximum number of (origin, stream) pairs tracked per partition.
 pub const MAX_SLOTS: usize = 1024;

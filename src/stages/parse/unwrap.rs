@@ -22,10 +22,10 @@ pub(super) use merge::merge;
 pub(super) use place::pairs_of;
 pub use sample::find_fields;
 
-use super::formats::{LineTime, own_level, parse_time, parse_time_prefix};
 use super::origin_hash::origin_hash;
 use crate::event::envelope::EnvelopeFields;
 use crate::event::{Batch, Identity, Origin, Row, RowFlags, SharedOrigin, Wrapping, json, template_of};
+use crate::grammar::formats::{LineTime, own_level, parse_time, parse_time_prefix};
 use crate::input::exports::{ListedRecords, server_name};
 use place::{FoundLine, text_of};
 use sample::EnvelopeLayout;

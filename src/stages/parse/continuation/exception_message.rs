@@ -4,10 +4,10 @@ use std::sync::LazyLock;
 
 use regex::bytes::Regex;
 
-use super::super::formats::own_level;
-use super::super::line_shape::is_exception;
-use super::markers::{is_frame, is_java_exception};
+use super::markers::is_java_exception;
 use super::{ContinuationState, RecordClass, is_bare_text};
+use crate::grammar::formats::own_level;
+use crate::grammar::line_shape::{is_call_frame, is_exception};
 use crate::lexer::literals;
 
 /// The first line of a stack of Node, which may follow other words: `failed: TypeError [CODE]: …`, `NotFound: …`.
@@ -35,12 +35,6 @@ impl ContinuationState {
             _ => false,
         }
     }
-}
-
-/// Whether a line is indented, and has the form `at FUNCTION (PLACE)`.
-pub fn is_call_frame(line: &[u8]) -> bool {
-    let text = line.trim_ascii_start();
-    text.len() < line.len() && text.starts_with(b"at ") && is_frame(text)
 }
 
 /// Whether a record names an exception that no frame has followed yet.

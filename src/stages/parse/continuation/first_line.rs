@@ -2,9 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::super::line_shape::{is_blank, is_exception, mentions_error_cause, mentions_failure, names_error};
 use super::markers::mentions_validation_error;
 use crate::event::Level;
+use crate::grammar::line_shape::{
+    is_blank, is_exception, mentions_error_cause, mentions_failure, names_error,
+};
 
 /// Properties of a record's first line, computed lazily.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

@@ -2,8 +2,8 @@
 //!
 //! A truncated document must not absorb the records after it, so each line must look like part of a document.
 
-use super::super::formats;
 use super::{ContinuationState, RecordClass};
+use crate::grammar::formats;
 use crate::lexer::key_value::closing_quote;
 
 /// Returns the number of open brackets if the line starts an object and breaks off between two tokens.

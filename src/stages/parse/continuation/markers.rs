@@ -4,9 +4,12 @@
 
 use memchr::memmem;
 
-use super::super::line_shape::{is_goroutine, is_python_warning, starts_box, trim_end};
 use crate::event::Level;
+use crate::grammar::line_shape::{
+    is_documented_tool_line, is_goroutine, is_python_warning, starts_box, trim_end,
+};
 use crate::lexer::literals;
+use crate::stages::extract::phrases::begins_with_phrase;
 
 /// Whether a line is a first frame like `0. f(int) @ 0x1f`, or a numbered line directly after another frame.
 pub(super) fn is_numbered_frame(line: &[u8], follows_frame: bool) -> bool {
@@ -74,27 +77,6 @@ pub(super) fn is_strong_continuation(line: &[u8]) -> bool {
         b'.' => line.starts_with(b"... ") && line.ends_with(b" more"),
         _ => false,
     }
-}
-
-/// Matches a stack frame after the indentation: `at f (file:1:2)`, `File "x", line 1`, `... 12 more`.
-pub(super) fn is_frame(rest: &[u8]) -> bool {
-    match rest.first() {
-        Some(b'a') => rest.starts_with(b"at ") && memchr::memchr3(b'(', b':', b'.', rest).is_some(),
-        Some(b'F') => rest.starts_with(b"File \"") || rest.starts_with(b"File '"),
-        Some(b'f') => rest.starts_with(b"from ") && is_ruby_frame(rest),
-        // Java: `... 12 more`, `... 12 common frames omitted`.
-        Some(b'.') => {
-            rest.starts_with(b"... ")
-                && (trim_end(rest).ends_with(b" more") || trim_end(rest).ends_with(b" frames omitted"))
-        }
-        _ => false,
-    }
-}
-
-/// A Ruby stack frame: `lib/mill.rb:4:in 'turn'`.
-pub(super) fn is_ruby_frame(line: &[u8]) -> bool {
-    line.ends_with(b"'")
-        && literals::find(line, b":in ").is_some_and(|at| at > 0 && line[at - 1].is_ascii_digit())
 }
 
 /// A Go stack frame without a package: `panic({0x5f3a80?, 0x6b4d10?})`.
@@ -191,4 +173,14 @@ pub(super) fn is_ascii_art(line: &[u8]) -> bool {
 pub(super) fn is_group_end(line: &[u8]) -> bool {
     let line = trim_end(line);
     line.len() > 20 && line[0] == b'+' && line[1..].iter().all(|b| *b == b'-')
+}
+
+/// Whether a line starts with a snake-case word and a colon, or with a framework's tool call phrase. Such a line always
+/// starts a new record.
+pub(super) fn is_tool_line(line: &[u8]) -> bool {
+    if is_documented_tool_line(line) || begins_with_phrase(line) {
+        return true;
+    }
+    let end = line.iter().position(|b| !(b.is_ascii_alphanumeric() || *b == b'_')).unwrap_or(line.len());
+    line.get(end) == Some(&b':') && line[..end].contains(&b'_')
 }

@@ -1,8 +1,8 @@
 //! Multiline rules for lines with a [prefix](line_prefix).
 
 use super::super::line_prefix::{self, after_progress_bar, is_own_record, split_server};
-use super::super::line_shape::{indent, is_documented_tool_line};
 use super::{ContinuationState, FirstLine, Phase, RecordClass};
+use crate::grammar::line_shape::{indent, is_documented_tool_line};
 use crate::stages::extract::phrases::begins_with_phrase;
 
 fn server_hash(name: &[u8]) -> u16 {
@@ -41,7 +41,7 @@ impl ContinuationState {
             // A list item in an error message looks the same, but has no header.
             Some((_, text))
                 if self.server != 0
-                    || super::formats::has_header(text)
+                    || crate::grammar::formats::has_header(text)
                     || text.starts_with(b"{")
                     || super::starts_record(text) =>
             {

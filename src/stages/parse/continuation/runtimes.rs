@@ -3,11 +3,11 @@
 use memchr::memchr;
 use serde::{Deserialize, Serialize};
 
-use super::super::formats;
-use super::super::line_shape::{is_tool_line, trim_end};
-use super::markers::is_ruby_frame;
+use super::markers::is_tool_line;
 use super::{ContinuationState, FirstLine, Phase, RecordClass};
 use crate::event::Level;
+use crate::grammar::formats;
+use crate::grammar::line_shape::{is_ruby_frame, trim_end};
 use crate::lexer::literals;
 
 /// The runtime that wrote a text record.

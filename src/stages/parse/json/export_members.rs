@@ -6,9 +6,9 @@ use super::{
 };
 use crate::event::json::{JsonMember, JsonType};
 use crate::event::{Cell, ErrorClass, Span};
+use crate::grammar::key_aliases::KeyRole;
 use crate::lexer::key_value::is_number;
 use crate::stages::fields::export_keys::is_export;
-use crate::stages::fields::key_aliases::KeyRole;
 
 /// The indexes of the members that have an export's key and type.
 #[derive(Default)]

@@ -6,8 +6,8 @@
 use super::{JsonReader, JsonRecord, PickedMembers};
 use crate::event::json::JsonType;
 use crate::event::{Batch, Span};
+use crate::grammar::formats;
 use crate::lexer::ansi;
-use crate::stages::parse::formats;
 
 impl JsonReader {
     /// Decodes the message of the document in `span` and applies its level.

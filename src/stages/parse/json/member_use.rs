@@ -1,7 +1,7 @@
 //! Decides from a member's key and type which part of its record it may be.
 
 use crate::event::json::JsonType;
-use crate::stages::fields::key_aliases::{KeyRole, LETTER_RANK};
+use crate::grammar::key_aliases::{KeyRole, LETTER_RANK};
 
 /// From this rank on, a message must be a string: a `body` may be a request's.
 const TEXT_ONLY_RANK: u8 = 3;
@@ -78,7 +78,7 @@ impl MemberUse {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stages::fields::key_aliases::role;
+    use crate::grammar::key_aliases::role;
 
     #[test]
     fn a_member_is_used_by_its_key_its_type_and_its_rivals() {

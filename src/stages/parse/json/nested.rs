@@ -3,10 +3,10 @@
 use super::{JsonRecord, PickedMembers, read_level, read_time, scalar, shift};
 use crate::event::json::{self, JsonMember, JsonType};
 use crate::event::{Level, Span, Value};
+use crate::grammar::formats;
+use crate::grammar::key_aliases::{KeyRole, role};
+use crate::grammar::level_scale::LevelScale;
 use crate::lexer::timestamp::TimeReader;
-use crate::stages::fields::key_aliases::{KeyRole, role};
-use crate::stages::parse::formats;
-use crate::stages::parse::level_scale::LevelScale;
 
 /// ECS: `"log":{"level":"INFO","logger":"x"}`. Other formats nest the whole record under `log`.
 pub(super) fn read_log(

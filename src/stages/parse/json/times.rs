@@ -3,8 +3,8 @@
 use super::{JsonReader, push_pair};
 use crate::event::json::{self, JsonMember, JsonType};
 use crate::event::{Batch, Row, Span, Value};
+use crate::grammar::key_aliases::{KeyRole, role};
 use crate::lexer::timestamp::{LineTime, TimeReader, parse_epoch_text, parse_time};
-use crate::stages::fields::key_aliases::{KeyRole, role};
 
 impl JsonReader {
     /// Keeps a timestamp that was rejected as the event time as a record field. The document's fields must be the last

@@ -3,12 +3,13 @@
 //! Such a line is any text, so only a later frame shows that it belongs to the exception's message. Until then, the exception
 //! and the records after it are *undecided*. If anything else follows, they are emitted as they are.
 
-use super::super::continuation::{awaits_frames, is_call_frame};
+use super::super::continuation::awaits_frames;
 use super::super::state::OpenRecordState;
 use super::next_line::{NextLine, SAME_WRITE_WINDOW};
 use super::plain_view::plain_view;
 use super::{MultilineBatch, RowLink, push_plain, row_link};
 use crate::event::{Row, RowFlags};
+use crate::grammar::line_shape::is_call_frame;
 
 /// Limits on the undecided records of one stream.
 const MAX_RECORDS: usize = 32;

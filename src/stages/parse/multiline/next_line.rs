@@ -1,12 +1,12 @@
 //! Asks the multiline rules, automatic or configured, whether the text of a line continues the open record.
 
 use super::super::Parse;
-use super::super::formats::ParsedLine;
 use super::super::record::analyse_first_line;
 use super::join_decision::JoinDecision;
 use super::open_record::OpenRecord;
 use super::plain_view::{multiline_view, plain_view};
 use crate::event::{Nanos, Row, SECOND, Text};
+use crate::grammar::formats::ParsedLine;
 
 /// Lines within this interval count as written together. The parts of one write reach the container engine microseconds
 /// apart.

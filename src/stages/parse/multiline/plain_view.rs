@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use memchr::memchr;
 
 use super::super::line_prefix::starts_with_progress;
-use super::super::line_shape::is_documented_tool_line;
+use crate::grammar::line_shape::is_documented_tool_line;
 use crate::lexer::ansi::{self, ESC};
 use crate::lexer::literals;
 

@@ -3,8 +3,8 @@
 //! Both the message and the exceptions must match: the same exception in a tool is a failure, and so is another
 //! exception in the transport. The raw record keeps the traceback.
 
-use super::super::line_shape::is_exception;
 use crate::event::{Batch, Cell, Level, Row, RowFlags};
+use crate::grammar::line_shape::is_exception;
 use crate::lexer::literals;
 use crate::lexer::short_text::split_lines;
 

@@ -3,13 +3,13 @@
 use memchr::memchr;
 
 use super::super::continuation::ContinuationState;
-use super::super::formats::ParsedLine;
 use super::super::json::push_members;
 use super::disconnect;
 use crate::event::{Batch, Cell, Field, Level, Row, RowFlags, Span};
+use crate::grammar::formats::ParsedLine;
+use crate::grammar::key_aliases::field_for_key;
 use crate::lexer::ansi::{self, ESC};
 use crate::lexer::literals;
-use crate::stages::fields::key_aliases::field_for_key;
 
 /// If the header line has no message, starts the message on the next non-empty line.
 pub(super) fn skip_empty_first_line(batch: &Batch, row: &mut Row) {

@@ -4,9 +4,7 @@ use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
 
-use super::super::formats::{LineTime, own_level};
-use super::super::json::{ExtraFields, level_word};
-use super::super::level_scale::LevelScale;
+use super::super::json::ExtraFields;
 use super::super::origin_hash::origin_hash;
 use super::super::record::{RecordContext, RecordParser};
 use super::super::row_level;
@@ -19,6 +17,8 @@ use crate::event::{
     Batch, Cell, Field, Levels, NO_TIME, OutputStream, RecordField, Row, RowFlags, SharedOrigin, Value,
     Wrapping,
 };
+use crate::grammar::formats::{LineTime, own_level};
+use crate::grammar::level_scale::{LevelScale, level_word};
 use crate::lexer::date_order::DateOrders;
 use crate::lexer::short_text::split_lines;
 use crate::lexer::timestamp;

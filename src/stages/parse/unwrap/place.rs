@@ -5,10 +5,10 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use super::super::formats::{FieldValue, ParsedLine, logfmt};
 use super::service_prefix::ServicePrefix;
 use crate::event::escape::unescape_into;
 use crate::event::json::{self, JsonMember, JsonType};
+use crate::grammar::formats::{FieldValue, ParsedLine, logfmt};
 
 /// The depth up to which members are searched.
 const MAX_DEPTH: usize = 6;

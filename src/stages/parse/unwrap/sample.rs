@@ -9,19 +9,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::super::formats::{self, LineTime, ParsedLine, logfmt, own_level};
-use super::super::json::level_word;
-use super::super::level_scale::LevelScale;
-use super::super::{line_shape, python_rich};
 use super::place::{FoundLine, LinePlace, Padding, fields, find_field};
 use super::service_prefix::names_servers;
 use crate::event::envelope::EnvelopeFields;
 use crate::event::{Level, Nanos, SECOND, json};
+use crate::grammar::formats::{self, LineTime, ParsedLine, logfmt, own_level};
+use crate::grammar::key_aliases::{KeyRole, role};
+use crate::grammar::level_scale::{LevelScale, level_word};
+use crate::grammar::{line_shape, python_rich};
 use crate::input::exports::{ListedRecords, OriginFields};
 use crate::lexer::export_line::is_whole_export_line;
 use crate::lexer::{ansi, timestamp};
 use crate::sorting::{IntoMap as _, SharedSort as _};
-use crate::stages::fields::key_aliases::{KeyRole, role};
 
 /// The separators that may end a prefix, and the most parts that one may have.
 const SEPARATORS: [u8; 7] = *b" \t|;,:]";

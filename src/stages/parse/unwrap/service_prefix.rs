@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::super::continuation::is_call_frame;
 use crate::event::{Level, Origin, template_of};
+use crate::grammar::line_shape::is_call_frame;
 use crate::input::decode::owner_of_pod;
 
 /// The starts of Skaffold's own lines.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use crate::stages::parse::formats::{ParsedLine, parse_line};
+use crate::grammar::formats::{ParsedLine, parse_line};
 
 fn strip_colours(line: &[u8]) -> Vec<u8> {
     let (mut out, mut at) = (Vec::new(), 0);

@@ -17,10 +17,10 @@ mod go;
 mod java;
 mod key_values;
 mod level_first;
-pub(super) mod logfmt;
+pub(crate) mod logfmt;
 mod message;
 mod node;
-pub(super) mod pairs;
+pub(crate) mod pairs;
 mod registry;
 mod rust;
 mod scanner;
@@ -41,9 +41,9 @@ pub use time_first::leading_time_and_level;
 use scanner::LineScanner;
 
 use crate::event::Level;
+use crate::grammar::key_aliases::{KeyRole, role};
 use crate::lexer::json::{self, JsonType};
 use crate::lexer::timestamp::{self, TimeFormat};
-use crate::stages::fields::key_aliases::{KeyRole, role};
 
 /// The result of parsing one line. Reused between lines: `clear` it first.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -10,7 +10,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::event::Level;
-use crate::stages::fields::key_aliases::{KeyRole, role};
+use crate::grammar::key_aliases::{KeyRole, role};
 
 /// The prefilter skips no JSON record until this many have shown that a stream has no digits for levels.
 const SAMPLED_DOCUMENTS: u8 = 100;
@@ -187,6 +187,22 @@ fn members(record: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
 
 fn contains(text: &[u8], word: &str) -> bool {
     text.windows(word.len()).any(|part| part.eq_ignore_ascii_case(word.as_bytes()))
+}
+
+/// `info`, `INFO+2`, `"6"`, Google's `DEFAULT` (none).
+pub fn level_word(word: &[u8], key: &[u8], record: &[u8], scale: LevelScale) -> Option<Level> {
+    if let Some(level) = Level::parse(word) {
+        return Some(level);
+    }
+    match word {
+        // NestJS and winston.
+        b"log" => Some(Level::Info),
+        b"http" => Some(Level::Debug),
+        // Elasticsearch.
+        b"DEPRECATION" => Some(Level::Warn),
+        _ => Level::parse_with_offset(word)
+            .or_else(|| scale.level_of(std::str::from_utf8(word).ok()?.parse().ok()?, key, record)),
+    }
 }
 
 #[cfg(test)]

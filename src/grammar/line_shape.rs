@@ -6,7 +6,6 @@ use std::sync::LazyLock;
 
 use crate::lexer::literals::{self, LiteralSet};
 use crate::lexer::short_text::find_outside;
-use crate::stages::extract::phrases::begins_with_phrase;
 
 /// Counts leading spaces and tabs.
 pub fn indent(line: &[u8]) -> usize {
@@ -192,14 +191,31 @@ pub fn is_documented_tool_line(line: &[u8]) -> bool {
     })
 }
 
-/// Whether a line starts with a snake-case word and a colon, or with a framework's tool call phrase. Such a line always
-/// starts a new record.
-pub fn is_tool_line(line: &[u8]) -> bool {
-    if is_documented_tool_line(line) || begins_with_phrase(line) {
-        return true;
+/// Matches a stack frame after the indentation: `at f (file:1:2)`, `File "x", line 1`, `... 12 more`.
+pub fn is_frame(rest: &[u8]) -> bool {
+    match rest.first() {
+        Some(b'a') => rest.starts_with(b"at ") && memchr::memchr3(b'(', b':', b'.', rest).is_some(),
+        Some(b'F') => rest.starts_with(b"File \"") || rest.starts_with(b"File '"),
+        Some(b'f') => rest.starts_with(b"from ") && is_ruby_frame(rest),
+        // Java: `... 12 more`, `... 12 common frames omitted`.
+        Some(b'.') => {
+            rest.starts_with(b"... ")
+                && (trim_end(rest).ends_with(b" more") || trim_end(rest).ends_with(b" frames omitted"))
+        }
+        _ => false,
     }
-    let end = line.iter().position(|b| !(b.is_ascii_alphanumeric() || *b == b'_')).unwrap_or(line.len());
-    line.get(end) == Some(&b':') && line[..end].contains(&b'_')
+}
+
+/// A Ruby stack frame: `lib/mill.rb:4:in 'turn'`.
+pub fn is_ruby_frame(line: &[u8]) -> bool {
+    line.ends_with(b"'")
+        && literals::find(line, b":in ").is_some_and(|at| at > 0 && line[at - 1].is_ascii_digit())
+}
+
+/// Whether a line is indented, and has the form `at FUNCTION (PLACE)`.
+pub fn is_call_frame(line: &[u8]) -> bool {
+    let text = line.trim_ascii_start();
+    text.len() < line.len() && text.starts_with(b"at ") && is_frame(text)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use crate::event::SECOND;
 use crate::event::time::{parse_rfc3339, to_rfc3339};
-use crate::stages::parse::formats::{
+use crate::grammar::formats::{
     LineTime, is_jul_first, parse_epoch, parse_epoch_float, parse_time, parse_time_prefix,
 };
 use proptest::prelude::*;

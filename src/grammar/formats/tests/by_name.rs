@@ -2,7 +2,7 @@
 
 use super::{assert_ranges, render_parsed};
 use crate::event::Level;
-use crate::stages::parse::formats::{NAMES, ParsedLine, parse_as, parse_line};
+use crate::grammar::formats::{NAMES, ParsedLine, parse_as, parse_line};
 
 #[test]
 fn named_format_accepts_only_its_own_lines() {
