@@ -20,6 +20,7 @@ pub mod block_index;
 mod dated_names;
 pub mod decode;
 mod dir_stamp;
+pub(crate) mod envelope;
 pub(crate) mod exports;
 pub mod file_reader;
 pub(crate) mod idle_timer;
@@ -102,12 +103,7 @@ pub struct ExportOptions {
     pub lists: Vec<String>,
     /// The fields that the user has named.
     pub named: EnvelopeFields,
-    /// Finds the fields by their content. Without it, only the listed layouts are read.
-    pub find_fields: Option<FieldFinder>,
 }
-
-/// Finds the fields that have the parts of some JSON records.
-pub type FieldFinder = fn(&[&[u8]]) -> EnvelopeFields;
 
 /// Decides whether a line in this framing has its own date and time.
 pub type DateTest = fn(decode::Framing, &[u8]) -> bool;

@@ -17,6 +17,7 @@ use super::file_offset::FileOffset;
 use super::flags::RowFlags;
 use super::json;
 use super::level::Level;
+use super::output_stream::OutputStream;
 use super::partition::{Origin, PartitionId, SharedOrigin};
 use super::pattern_cache::PatternCache;
 use super::pod::{NAMESPACE_LABEL, pod_fields};
@@ -31,31 +32,6 @@ use crate::lexer::level::LevelScales;
 
 pub use inner_lines::InnerLines;
 use memchr::memmem;
-
-/// Which of a container's streams a line was written to.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Hash, Default, serde::Serialize, serde::Deserialize)]
-#[serde(rename_all = "lowercase")]
-#[repr(u8)]
-pub enum OutputStream {
-    /// Not known: a file, standard input.
-    #[default]
-    None,
-    /// Standard output.
-    Stdout,
-    /// Standard error.
-    Stderr,
-}
-
-impl OutputStream {
-    /// The name, if there is one.
-    pub fn as_str(self) -> Option<&'static str> {
-        match self {
-            OutputStream::None => None,
-            OutputStream::Stdout => Some("stdout"),
-            OutputStream::Stderr => Some("stderr"),
-        }
-    }
-}
 
 /// Identifies an event within its partition. Used to skip already delivered events after a restart.
 #[derive(

@@ -88,8 +88,9 @@ impl Batch {
         for &at in rows {
             let row = self.rows[at];
             let origin = usize::from(row.origin);
-            let members: &Vec<RecordField> =
-                members[origin].get_or_insert_with(|| self.envelope_members(origin));
+            let members: &Vec<RecordField> = members[origin].get_or_insert_with(|| {
+                self.store_members(Arc::clone(&self.origins[origin]).envelope.as_bytes())
+            });
             let start = self.pairs.len();
             if row.fields_len > 0 {
                 let own = row.fields_start as usize;
@@ -192,8 +193,8 @@ impl Batch {
             Arc::new(SharedOrigin { envelope, ..SharedOrigin::clone(old) });
     }
 
-    fn envelope_members(&mut self, origin: usize) -> Vec<RecordField> {
-        let envelope = self.origins[origin].envelope.as_bytes();
+    /// Copies a JSON object into the batch, and returns its members that are not null.
+    pub fn store_members(&mut self, envelope: &[u8]) -> Vec<RecordField> {
         let span = self.text.push(envelope);
         let mut members = Vec::new();
         json::members(envelope, |member| {

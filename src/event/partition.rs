@@ -6,6 +6,7 @@ use std::sync::{Arc, LazyLock};
 
 use super::escape::escape_into;
 use super::observed::ObservedElsewhere;
+use super::output_stream::OutputStream;
 use super::pod_calls::PodMember;
 
 /// Extracts the template from a container name of the form `mcp-TEMPLATE-MMDD-HHMMSS-HASH`.
@@ -116,6 +117,11 @@ pub enum Wrapping {
         layout: u16,
         /// A hash of the envelope's fields that tell the writers of one server's lines apart.
         writer: u32,
+        /// The stream that the envelope names.
+        #[serde(default)]
+        stream: OutputStream,
+        /// The level in a field that only the catalog knows, such as a label.
+        level: Option<super::Level>,
     },
 }
 

@@ -1,25 +1,21 @@
 //! Unwraps the exports of log services, and bundles, for the reading commands.
 //!
-//! * `layouts.yaml` describes each form. `documents`, `tables` and `text` turn it into records with named fields.
-//! * `inference` builds the layout of a table or a document that is not listed.
-//! * `record` finds a record's time, server and original line. The line is then parsed like any other.
+//! * `documents`, `tables` and `text` frame each form of the catalog into records with named fields.
+//! * `unlisted` finds the form of any other table or document.
+//! * `entry_builder` passes each record to the [unwrapper](super::envelope). Its line is then parsed like any other.
 //! * Exports are often newest first or ordered by stream, so `conversion` sorts them, through temporary files.
 //!
-//! Pipelines do not unwrap: a sorted copy has no position to resume at.
+//! Pipelines do not sort: a sorted copy has no position to resume at.
 
 mod conversion;
 mod documents;
 mod entry;
-mod fields;
+mod entry_builder;
 mod files;
-mod inference;
-mod layouts;
-mod listed_records;
-mod parts;
 mod pieces;
-mod record;
 mod tables;
 mod text;
+mod unlisted;
 
 use std::borrow::Cow;
 use std::cell::RefCell;
@@ -30,21 +26,17 @@ use memchr::memmem;
 
 use super::ExportOptions;
 use super::decode::strip_bom;
+use crate::input::envelope::catalog::{CATALOG, Form};
+use crate::input::envelope::fields::{Value, starts_with_key};
+use crate::input::envelope::text_header::{self, MAX_LEADING_LINES};
 use crate::lexer::json;
 use crate::telemetry::Progress;
 use conversion::Conversion;
-use fields::{Value, starts_with_key};
 pub(crate) use files::UnwrappedFiles;
-use layouts::{CATALOG, Layout};
-pub(crate) use listed_records::{ListedRecords, OriginFields};
 use pieces::{Piece, PieceSink};
-pub(crate) use record::server_name;
 
-/// The number of bytes that decide the layout. They must hold the first record.
+/// The number of bytes that decide the form. They must hold the first record.
 pub(crate) const HEAD_BYTES: usize = 256 << 10;
-
-/// The lines that may precede an export, such as a prompt or a command's messages.
-const MAX_LEADING_LINES: usize = 3;
 
 /// The documents that may precede the first one with logs, such as the Collector's metrics.
 const MAX_LEADING_DOCUMENTS: usize = 20;
@@ -55,22 +47,22 @@ const LIVE_DELAY: Duration = Duration::from_secs(1);
 /// A recognised export.
 #[derive(Clone, Debug)]
 pub(crate) struct Export {
-    layout: Cow<'static, Layout>,
+    form: Cow<'static, Form>,
     header: Option<tables::Header>,
 }
 
 impl Export {
-    /// Finds the layout of the text that starts with `head`.
+    /// Finds the form of the text that starts with `head`.
     pub(crate) fn detect(head: &[u8], options: &ExportOptions) -> Option<Export> {
         let head = strip_bom(head);
         match Export::find_listed(head) {
-            Some(export) => Some(inference::complete(export, head, options)),
-            None => inference::detect(head, options),
+            Some(export) => Some(unlisted::complete(export, head, options)),
+            None => unlisted::detect(head, options),
         }
     }
 
-    fn listed(layout: &'static Layout, header: Option<tables::Header>) -> Export {
-        Export { layout: Cow::Borrowed(layout), header }
+    fn listed(form: &'static Form, header: Option<tables::Header>) -> Export {
+        Export { form: Cow::Borrowed(form), header }
     }
 
     fn find_listed(head: &[u8]) -> Option<Export> {
@@ -80,13 +72,13 @@ impl Export {
         let headers = tables::headers(head);
         let start = &head[..head.len().min(16 << 10)];
         let lines = String::from_utf8_lossy(&start[..memchr::memrchr(b'\n', start).unwrap_or(start.len())]);
-        let found = CATALOG.layouts.iter().find_map(|layout| match &layout.text {
+        let found = CATALOG.exports.iter().find_map(|form| match &form.text {
             Some(pattern) => {
-                text::fits(&lines, pattern.get(), layout).then_some(Export::listed(layout, None))
+                text_header::fits(&lines, pattern.get(), form).then_some(Export::listed(form, None))
             }
             None => {
-                let (header, _) = headers.iter().find(|(_, names)| layout.table && layout.fits(names))?;
-                Some(Export::listed(layout, Some(*header)))
+                let (header, _) = headers.iter().find(|(_, names)| form.table && form.fits(names))?;
+                Some(Export::listed(form, Some(*header)))
             }
         });
         found.or_else(|| {
@@ -99,8 +91,7 @@ impl Export {
     /// Whether a command asks about the document around the records: it unnests their list, as in `unnest hits.hits`, or
     /// reads a path to one of its other members, such as `hits.total.value`. A field of the records in `head` wins.
     pub(crate) fn is_asked_whole(&self, mut head: &[u8], options: &ExportOptions) -> bool {
-        let Some(outer) = self.layout.json.as_deref().and_then(|path| path.split_terminator('.').next())
-        else {
+        let Some(outer) = self.form.json.as_deref().and_then(|path| path.split_terminator('.').next()) else {
             return false;
         };
         let paths = Vec::from_iter(
@@ -127,14 +118,14 @@ impl Export {
         is_asked && !is_inner
     }
 
-    /// The first document that fits a layout decides, unless a server's own record precedes it.
+    /// The first document that fits a form decides, unless a server's own record precedes it.
     fn detect_documents(head: &[u8]) -> Option<Export> {
         let mut start = 0;
         let ends = memmem::find_iter(head, b"}\n{").map(|end| end + 1).chain([head.len()]);
         for end in ends.take(MAX_LEADING_DOCUMENTS) {
             let text = head[std::mem::replace(&mut start, end)..end].trim_ascii_start();
             let is_record = is_own_record(text);
-            let mut exports = CATALOG.layouts.iter().map(|layout| Export::listed(layout, None));
+            let mut exports = CATALOG.exports.iter().map(|form| Export::listed(form, None));
             let found = exports.find(|export| export.fits_document(text, is_record));
             if found.is_some() || is_record {
                 return found;
@@ -144,10 +135,10 @@ impl Export {
     }
 
     fn fits_document(&self, mut text: &[u8], is_record: bool) -> bool {
-        let Some(path) = &self.layout.json else { return false };
+        let Some(path) = &self.form.json else { return false };
         let has_key =
             |name: &str| memmem::find(text, name.split('.').next().unwrap_or(name).as_bytes()).is_some();
-        if !has_key(path) || !self.layout.has.iter().all(|names| names.split('|').any(has_key)) {
+        if !has_key(path) || !self.form.has.iter().all(|names| names.split('|').any(has_key)) {
             return false;
         }
         // A server's own record may quote such a list.
@@ -157,7 +148,7 @@ impl Export {
         let mut fits = false;
         drop(self.read(&mut text, &mut |piece| {
             fits = match piece {
-                Piece::Record(fields) => self.layout.fits(&fields),
+                Piece::Record(fields) => self.form.fits(&fields),
                 // Only a list within an object is evidence while it is empty.
                 Piece::Summary(rest) => {
                     path.split_once('.').is_some_and(|(outer, _)| rest.member(outer).is_some())
@@ -173,10 +164,10 @@ impl Export {
         let start = input.fill_buf()?;
         let mark = start.len() - strip_bom(start).len();
         input.consume(mark);
-        match (self.header, &self.layout.text) {
-            (Some(header), _) => tables::read(input, header, &self.layout, sink),
-            (None, Some(pattern)) => text::read(input, pattern.get(), &self.layout, sink),
-            (None, None) => documents::read(input, &self.layout, sink),
+        match (self.header, &self.form.text) {
+            (Some(header), _) => tables::read(input, header, &self.form, sink),
+            (None, Some(pattern)) => text::read(input, pattern.get(), &self.form, sink),
+            (None, None) => documents::read(input, &self.form, sink),
         }
     }
 
@@ -190,8 +181,8 @@ impl Export {
         options: ExportOptions,
         progress: &Progress,
     ) -> io::Result<()> {
-        progress.note_layout(name, &self.layout.describe());
-        let conversion = RefCell::new(Conversion::new(&self.layout, &options, out));
+        progress.note_layout(name, &self.form.describe());
+        let conversion = RefCell::new(Conversion::new(&self.form, &options, out));
         let input = FlushingReader { input, conversion: &conversion, flushed_at: Instant::now() };
         let read = self.read(&mut BufReader::with_capacity(64 << 10, input), &mut |piece| {
             conversion.borrow_mut().add(piece)
@@ -202,7 +193,7 @@ impl Export {
         let omissions = conversion.omissions();
         progress.incomplete_exports.add((!omissions.is_empty()).into());
         for warning in omissions.into_iter().chain(conversion.warnings()) {
-            tracing::warn!("{name}, an export of {}: {warning}", self.layout.name);
+            tracing::warn!("{name}, an export of {}: {warning}", self.form.name);
         }
         conversion.damage().map_or(Ok(()), |damage| Err(io::Error::new(io::ErrorKind::InvalidData, damage)))
     }

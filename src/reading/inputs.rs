@@ -16,7 +16,7 @@ use crate::platform::desktop::DesktopLogs;
 use crate::platform::discovery::{ClusterChoice, EngineChoice};
 use crate::skipping::RecordNeed;
 use crate::sorting::IntoMap as _;
-use crate::stages::parse::{DateOrder, find_fields};
+use crate::stages::parse::DateOrder;
 
 /// One place that has logs.
 #[derive(Clone)]
@@ -159,7 +159,6 @@ impl LineOptions {
             zone: self.timezone.as_deref().and_then(DefaultZone::parse),
             date_orders: order.map(DateOrder::to_orders),
             named: self.fields.clone(),
-            find_fields: Some(find_fields),
             ..ExportOptions::default()
         })
     }

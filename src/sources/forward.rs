@@ -29,9 +29,9 @@ use crate::net::http_server::{ACCEPT_RETRY_DELAY, connection_limit, stopped};
 mod connection;
 mod decoder;
 mod handshake;
+mod members;
 mod message;
 mod msgpack;
-mod record;
 
 use connection::{ConnectionSettings, Server};
 

@@ -33,7 +33,6 @@ pub use settings::{
     CsvOptions, CsvSettings, DateOrder, GrokPatterns, Multiline, PairOptions, ParseOptions, ParseSettings,
 };
 pub use state::ParseState;
-pub use unwrap::find_fields;
 
 use super::{Scan, Stage, StageKind, rename};
 use crate::config::diagnostic::regex_error;

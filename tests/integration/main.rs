@@ -94,6 +94,7 @@ mod query;
 mod renewal;
 mod replay;
 mod rotation;
+mod routes;
 mod rows;
 mod rules_files;
 mod run_status;

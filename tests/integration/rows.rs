@@ -279,3 +279,43 @@ fn a_banner_is_no_unknown_format() {
         run_on(log, &["analyze"]).assert_stderr_contains("was not understood");
     }
 }
+
+#[test]
+fn a_line_without_the_header_stays_with_its_server() {
+    let header = |server: &str| format!("2026-05-04T15:00:00.137000+00:00 ecs/{server}/0a1b");
+    let events = run_pipeline(&format!(
+        "{} {}\n{} {}\n{TRACEBACK}\n",
+        header("till"),
+        line("INFO"),
+        header("shop"),
+        line("ERROR")
+    ));
+    assert_eq!(column(&events, "deployment"), json!(["till", "shop"]));
+    assert!(events[1]["message"].as_str().unwrap().ends_with(TRACEBACK));
+}
+
+#[test]
+fn a_line_end_that_a_shipper_has_kept_is_no_blank_line() {
+    let texts = [line("INFO"), line("ERROR"), "    at pay (shop.js:1:2)".to_owned()];
+    let events = run_pipeline(&to_lines(texts.map(|text| json!({ "host": "a", "message": text + "\n" }))));
+    assert_eq!(events[1]["message"], line("ERROR") + "\n    at pay (shop.js:1:2)");
+}
+
+#[test]
+fn a_frame_joins_the_record_of_its_stream() {
+    let rows = [
+        ("stderr", line("ERROR")),
+        ("stdout", line("INFO")),
+        ("stderr", "    at pay (shop.js:1:2)".to_owned()),
+    ];
+    let events =
+        run_pipeline(&to_lines(rows.map(|(stream, text)| json!({ "stream": stream, "message": text }))));
+    let joined = events.iter().find(|event| event["message"].as_str().unwrap().contains("at pay"));
+    assert_eq!(joined.unwrap()["level"], "ERROR");
+}
+
+#[test]
+fn a_pipeline_reads_the_level_in_a_label() {
+    let events = run_pipeline("2026-05-04T15:00:00Z {app=\"shop\", level=\"error\"} no route\n");
+    assert_eq!(column(&events, "level"), json!(["ERROR"]));
+}

@@ -12,6 +12,8 @@ pub struct InnerLines {
     views: FxHashMap<EventKey, RowView>,
     /// The loggers of the lines whose envelopes have their own.
     loggers: FxHashMap<EventKey, Cell>,
+    /// The envelopes of the lines whose fields a service has moved into an object of its own.
+    pub lifted_from: FxHashMap<EventKey, Span>,
     /// Describes where the records have their parts, if `parse` has inferred that.
     pub layout: Option<String>,
 }
@@ -55,6 +57,7 @@ impl InnerLines {
     pub(super) fn clear(&mut self) {
         self.views.clear();
         self.loggers.clear();
+        self.lifted_from.clear();
         self.layout = None;
     }
 }

@@ -7,11 +7,11 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::ExportOptions;
 use super::entry::{Entry, Provenance};
-use super::fields::Fields;
-use super::layouts::Layout;
+use super::entry_builder::{EntryBuilder, MAX_FIELD_BYTES};
 use super::pieces::Piece;
-use super::record::{MAX_FIELD_BYTES, RecordSplitter};
 use crate::event::{Level, NO_TIME, Nanos};
+use crate::input::envelope::catalog::Form;
+use crate::input::envelope::fields::Fields;
 use crate::output::time_merge::external_sort::{ExternalSort, SortLimits};
 use crate::wording::{count, grouped};
 
@@ -23,8 +23,8 @@ const MAX_SERVERS: usize = 1_000_000;
 
 /// The state of one export.
 pub(super) struct Conversion<'l, W> {
-    layout: &'l Layout,
-    splitter: RecordSplitter<'l>,
+    form: &'l Form,
+    entries: EntryBuilder<'l>,
     /// An encoded entry, or the lines of one.
     scratch: Vec<u8>,
     sort: ExternalSort,
@@ -55,10 +55,10 @@ fn server_key(entry: &Entry<'_>) -> u64 {
 }
 
 impl<'l, W: Write> Conversion<'l, W> {
-    pub fn new(layout: &'l Layout, options: &ExportOptions, out: W) -> Conversion<'l, W> {
+    pub fn new(form: &'l Form, options: &ExportOptions, out: W) -> Conversion<'l, W> {
         Conversion {
-            layout,
-            splitter: RecordSplitter::new(layout, options),
+            form,
+            entries: EntryBuilder::new(form, options),
             scratch: Vec::new(),
             sort: ExternalSort::new(SortLimits::default(), None),
             out,
@@ -80,9 +80,9 @@ impl<'l, W: Write> Conversion<'l, W> {
     pub fn add(&mut self, piece: Piece<'_>) -> io::Result<()> {
         self.scratch.clear();
         let time = match piece {
-            Piece::Record(fields) if self.layout.skip.find(&fields).is_some() => return Ok(()),
+            Piece::Record(fields) if self.form.skip.find(&fields).is_some() => return Ok(()),
             Piece::Record(fields) => {
-                let facts = self.splitter.split(fields, &mut self.scratch);
+                let facts = self.entries.build(fields, &mut self.scratch);
                 self.records += 1;
                 self.lines += u64::from(facts.has_line);
                 self.untimed += u64::from(facts.time.is_none());
@@ -98,7 +98,7 @@ impl<'l, W: Write> Conversion<'l, W> {
                 self.last_time
             }
             Piece::Summary(summary) => {
-                self.failure = self.failure.or(self.layout.failed.find(&summary));
+                self.failure = self.failure.or(self.form.failed.find(&summary));
                 self.summary = summary;
                 return Ok(());
             }
@@ -119,13 +119,13 @@ impl<'l, W: Write> Conversion<'l, W> {
 
     /// Whether the records so far look like a log that is being followed, which has no end to wait for.
     pub fn is_live(&self) -> bool {
-        self.trend >= 0 && (self.layout.live || self.layout.json.as_ref().is_none_or(String::is_empty))
+        self.trend >= 0 && (self.form.live || self.form.json.as_ref().is_none_or(String::is_empty))
     }
 
     /// Writes the records so far.
     pub fn flush(&mut self) -> io::Result<()> {
         let mut sort = std::mem::replace(&mut self.sort, ExternalSort::new(SortLimits::default(), None));
-        let mut is_reversed = self.trend < 0 || self.trend == 0 && self.layout.newest_first;
+        let mut is_reversed = self.trend < 0 || self.trend == 0 && self.form.newest_first;
         let mut tied = Vec::new();
         let mut time = NO_TIME;
         sort.finish(|frame, body| {
@@ -179,7 +179,7 @@ impl<'l, W: Write> Conversion<'l, W> {
 
         self.scratch.clear();
         match is_counted {
-            true => entry.write_counted(time, self.layout, &mut self.scratch),
+            true => entry.write_counted(time, &self.form.layout, &mut self.scratch),
             false => entry.write_original(time, &mut self.scratch),
         }
         self.out.write_all(&self.scratch)
@@ -197,7 +197,7 @@ impl<'l, W: Write> Conversion<'l, W> {
 
     /// The reasons why an answer from this export is incomplete.
     pub fn omissions(&self) -> Vec<String> {
-        let total = self.layout.total.iter().find_map(|name| self.summary.get(name)?.as_number::<f64>());
+        let total = self.form.total.iter().find_map(|name| self.summary.get(name)?.as_number::<f64>());
         let missing = match total.filter(|total| *total > self.records as f64) {
             Some(total) => Some(format!(
                 "it has {} of the {} records found",
@@ -205,7 +205,7 @@ impl<'l, W: Write> Conversion<'l, W> {
                 grouped(total as u64)
             )),
             None => self
-                .layout
+                .form
                 .incomplete
                 .find(&self.summary)
                 .map(|name| format!("`{name}` shows that it lacks records")),
@@ -237,7 +237,7 @@ impl<'l, W: Write> Conversion<'l, W> {
             }),
             (self.stray > 0)
                 .then(|| format!("{} of another format, read as text", count(self.stray, "line"))),
-            self.splitter
+            self.entries
                 .has_guessed_order()
                 .then(|| "day and month may be swapped; set --date-order".to_owned()),
         ];

@@ -5,10 +5,11 @@
 
 use std::io::{self, BufRead};
 
-use super::fields::{Fields, Value};
-use super::layouts::{Layout, Part};
-use super::parts::from_pairs;
 use super::pieces::{MAX_RECORD, Piece, PieceSink, decode_text, read_line, too_long};
+use crate::input::envelope::catalog::Form;
+use crate::input::envelope::fields::{Fields, Value};
+use crate::input::envelope::layout::Part;
+use crate::input::envelope::parts::from_pairs;
 use crate::lexer::json_nesting::{ByteRole, Nesting};
 use crate::lexer::json_repair::repair;
 
@@ -21,12 +22,12 @@ const MAX_SIBLINGS: usize = 32;
 const MAX_INDENT: usize = 256;
 
 /// Reads all documents. After a damaged one it resumes at the next line that is not indented.
-pub(super) fn read(input: &mut dyn BufRead, layout: &Layout, sink: PieceSink<'_>) -> io::Result<()> {
-    let path = Vec::from_iter(layout.json.iter().flat_map(|path| path.split_terminator('.')));
+pub(super) fn read(input: &mut dyn BufRead, form: &Form, sink: PieceSink<'_>) -> io::Result<()> {
+    let path = Vec::from_iter(form.json.iter().flat_map(|path| path.split_terminator('.')));
     let (text, context, waiting) = Default::default();
     let mut walk = Walk {
         input,
-        layout,
+        form,
         sink,
         text,
         context,
@@ -82,7 +83,7 @@ impl From<io::Error> for Stop {
 
 struct Walk<'a> {
     input: &'a mut dyn BufRead,
-    layout: &'a Layout,
+    form: &'a Form,
     sink: PieceSink<'a>,
     /// The text of the last value.
     text: Vec<u8>,
@@ -148,10 +149,10 @@ impl Walk<'_> {
                 rest.insert(key, Value::Object(self.object(&path[1..])?));
             } else {
                 let value = self.value()?.ok_or(Stop::Damaged)?;
-                if self.layout.is_inferred {
+                if self.form.layout.is_inferred {
                     self.other_records(&value)?;
                 }
-                if self.layout.context.iter().any(|name| *name == key) {
+                if self.form.context.iter().any(|name| *name == key) {
                     self.context.insert(key, value);
                 } else if rest.len() < MAX_SIBLINGS {
                     rest.insert(key, value);
@@ -173,14 +174,14 @@ impl Walk<'_> {
             Value::Array(items) => items,
             _ => return Ok(()),
         };
-        let layout = self.layout;
+        let form = self.form;
         let has_parts = |fields: &Fields<'_>| {
             [Part::Line, Part::Time]
                 .into_iter()
-                .all(|part| layout.names(part).any(|name| fields.get(name).is_some()))
+                .all(|part| form.layout.names(part).any(|name| fields.get(name).is_some()))
         };
         for item in items {
-            match to_record(item.clone(), self.layout).filter(has_parts) {
+            match to_record(item.clone(), self.form).filter(has_parts) {
                 Some(mut fields) => {
                     fields.merge(self.context.clone());
                     self.has_list = true;
@@ -193,16 +194,16 @@ impl Walk<'_> {
     }
 
     fn record(&mut self) -> Result<(), Stop> {
-        let is_ready = self.context.len() == self.layout.context.len();
+        let is_ready = self.context.len() == self.form.context.len();
         if is_ready {
             self.flush()?;
         }
-        if is_ready && self.layout.json.as_deref() == Some("") && self.record_on_line()? {
+        if is_ready && self.form.json.as_deref() == Some("") && self.record_on_line()? {
             return Ok(());
         }
 
         self.read_value()?;
-        let Some(mut fields) = parse(&self.text).and_then(|value| to_record(value, self.layout)) else {
+        let Some(mut fields) = parse(&self.text).and_then(|value| to_record(value, self.form)) else {
             return Ok((self.sink)(Piece::Damaged)?);
         };
         if is_ready {
@@ -278,11 +279,11 @@ fn parse(text: &[u8]) -> Option<Value<'_>> {
     })
 }
 
-fn to_record<'a>(value: Value<'a>, layout: &'a Layout) -> Option<Fields<'a>> {
+fn to_record<'a>(value: Value<'a>, form: &'a Form) -> Option<Fields<'a>> {
     match value {
         Value::Object(fields) => Some(fields),
-        Value::Array(pairs) if layout.columns.is_empty() => Some(from_pairs(pairs, "field")),
-        Value::Array(values) => Some(layout.columns.iter().zip(values).collect()),
+        Value::Array(pairs) if form.columns.is_empty() => Some(from_pairs(pairs, "field")),
+        Value::Array(values) => Some(form.columns.iter().zip(values).collect()),
         _ => None,
     }
 }

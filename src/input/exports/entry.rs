@@ -2,12 +2,12 @@
 
 use std::borrow::Cow;
 
-use super::fields::{Fields, Value, write_object};
-use super::layouts::{Layout, Part};
-use super::parts::{Parts, lift, to_class, to_id, to_number, to_text, to_true};
 use crate::event::envelope::{CONTINUATION, EXPORT_MEMBERS, FURTHER_LINE};
 use crate::event::{Level, NO_TIME, Nanos, time};
 use crate::input::decode::UnwrappedPrefix;
+use crate::input::envelope::fields::{Fields, Value, write_object};
+use crate::input::envelope::layout::{EnvelopeLayout, Part};
+use crate::input::envelope::parts::{Parts, lift, to_class, to_id, to_number, to_text, to_true};
 
 /// The names of the built-in fields in an exported line, which no other field may have.
 const BUILT_IN: [&str; 14] = [
@@ -156,7 +156,7 @@ impl<'a> Entry<'a> {
     }
 
     /// Writes an event that one of mcpp's sinks has stored as a line of mcpp's export, so that nothing is counted again.
-    pub fn write_counted(self, time: Nanos, layout: &Layout, out: &mut Vec<u8>) {
+    pub fn write_counted(self, time: Nanos, layout: &EnvelopeLayout, out: &mut Vec<u8>) {
         let mut parts = Parts { fields: self.to_fields(), layout };
         let built_in = self.take_built_in(time, &mut parts);
         let image = parts.take(Part::Image, to_text);

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::io::{self, BufRead, Read as _};
 
-use super::fields::Fields;
+use crate::input::envelope::fields::Fields;
 use crate::lexer::windows_1252;
 
 /// Limit on one record. The services' own limits are 1 MiB or less.

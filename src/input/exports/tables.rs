@@ -3,10 +3,11 @@
 use std::borrow::Cow;
 use std::io::{self, BufRead};
 
-use super::fields::{Fields, Value};
-use super::layouts::{CATALOG, Layout, Part};
 use super::pieces::{MAX_RECORD, Piece, PieceSink, decode_text, too_long};
 use crate::event::Level;
+use crate::input::envelope::catalog::{CATALOG, Form};
+use crate::input::envelope::fields::{Fields, Value};
+use crate::input::envelope::layout::Part;
 use crate::lexer::csv::{Blanks, RowEnd, RowReader};
 
 const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
@@ -88,7 +89,7 @@ fn unguarded(cell: &str) -> &str {
 pub(super) fn read(
     input: &mut dyn BufRead,
     header: Header,
-    layout: &Layout,
+    form: &Form,
     sink: PieceSink<'_>,
 ) -> io::Result<()> {
     input.read_exact(&mut vec![0; header.offset])?;
@@ -99,7 +100,8 @@ pub(super) fn read(
     if first.iter().skip(1).any(|name| name.starts_with(' ')) {
         rows.blanks = Blanks::SkipFirst;
     }
-    let ends_in_line = names.last().is_some_and(|last| layout.names(Part::Line).any(|name| name == last));
+    let ends_in_line =
+        names.last().is_some_and(|last| form.layout.names(Part::Line).any(|name| name == last));
     while let Some((mut cells, is_whole)) = read_row(input, &mut rows)? {
         let is_blank = |cells: &[Cow<'_, str>]| cells.iter().all(|cell| cell.trim().is_empty());
         // Joined files repeat the header.
@@ -115,7 +117,7 @@ pub(super) fn read(
             sink(Piece::Damaged)?;
             continue;
         }
-        sink(Piece::Record(to_fields(&names, &cells, layout)))?;
+        sink(Piece::Record(to_fields(&names, &cells, form)))?;
     }
     Ok(())
 }
@@ -128,11 +130,11 @@ fn is_header(cells: &[Cow<'_, str>], names: &[String]) -> bool {
         && cells.iter().zip(names).all(|(cell, name)| column_name(cell) == *name)
 }
 
-fn to_fields<'a>(names: &'a [String], cells: &'a [Cow<'_, str>], layout: &Layout) -> Fields<'a> {
+fn to_fields<'a>(names: &'a [String], cells: &'a [Cow<'_, str>], form: &Form) -> Fields<'a> {
     let mut fields = Fields::default();
-    for (name, cell) in names.iter().zip(cells).filter(|(_, cell)| !layout.is_missing(cell)) {
+    for (name, cell) in names.iter().zip(cells).filter(|(_, cell)| !form.layout.is_missing(cell)) {
         let text = Value::text(unguarded(cell));
-        let grouped = layout
+        let grouped = form
             .groups
             .iter()
             .find_map(|group| name.split_once('.').filter(|(own, _)| own.eq_ignore_ascii_case(group)));
@@ -148,7 +150,7 @@ fn to_fields<'a>(names: &'a [String], cells: &'a [Cow<'_, str>], layout: &Layout
             None if fields.member(name).is_some_and(|earlier| earlier.as_str() != Some("")) => {
                 fields.insert(format!("{name}_{}", fields.len()), text)
             }
-            None if layout.quoted_cells => {
+            None if form.quoted_cells => {
                 let is_quoted = name.starts_with('@') || cell.starts_with('"');
                 let value = is_quoted.then(|| Value::parse(cell)).flatten().unwrap_or(text);
                 fields.insert(name.trim_start_matches('@'), value);

@@ -1,85 +1,29 @@
 //! Reads the exports in which a service's command has put a header before each line.
 
-use std::collections::BTreeSet;
 use std::io::{self, BufRead};
-use std::sync::LazyLock;
 
 use regex::Regex;
 
-use super::MAX_LEADING_LINES;
-use super::fields::{Fields, Value};
-use super::layouts::Layout;
 use super::pieces::{Piece, PieceSink, decode_text, read_line};
-use crate::event::Level;
-use crate::lexer::ansi;
-
-static LABEL: LazyLock<Regex> =
-    LazyLock::new(|| Regex::new(r#"([0-9A-Za-z_]+)=("(?:[^"\\]|\\.)*")"#).expect("the pattern is valid"));
-
-/// The number of lines that decide the layout.
-const SAMPLE_LINES: usize = 50;
-
-fn is_title(layout: &Layout, line: &str) -> bool {
-    line.trim().is_empty() || layout.title.as_ref().is_some_and(|title| title.get().is_match(line))
-}
-
-/// Removes the colours of a header. `parse` would remove those of the line anyway.
-fn without_colours(text: String) -> String {
-    if !text.contains(char::from(ansi::ESC)) {
-        return text;
-    }
-    let mut plain = Vec::new();
-    ansi::strip_into(text.as_bytes(), &mut plain);
-    String::from_utf8_lossy(&plain).into_owned()
-}
-
-/// Whether one of the first lines has the layout, and so does every other one that starts with the same date and `T`.
-pub(super) fn fits(head: &str, pattern: &Regex, layout: &Layout) -> bool {
-    let head = &without_colours(head.to_owned());
-    let lines = head.lines().skip_while(|line| is_title(layout, line)).take(SAMPLE_LINES);
-    let Some(first) = lines.clone().take(MAX_LEADING_LINES + 1).position(|line| pattern.is_match(line))
-    else {
-        return false;
-    };
-    let date = lines.clone().nth(first).and_then(|line| line.get(.."2026-01-27T".len()));
-    let Some(date) = date else { return false };
-    let all: Option<Vec<_>> =
-        lines.filter(|line| line.starts_with(date)).map(|line| pattern.captures(line)).collect();
-    let Some(all) = all else { return false };
-    // A server's own line has a level or any word where these have the name of a stream, which repeats or has an id.
-    let streams = Vec::from_iter(
-        all.iter().filter_map(|found| Some((found.name("logStream")?.as_str(), &found["line"]))),
-    );
-    let repeat = 3 * BTreeSet::from_iter(streams.iter().map(|(name, _)| name)).len() <= streams.len();
-    streams.iter().all(|(name, line)| {
-        Level::parse(name.as_bytes()).is_none()
-            && (repeat || line.starts_with('{') || !name.chars().all(char::is_alphabetic))
-    }) && layout.evidence.as_ref().is_none_or(|evidence| evidence.get().is_match(head))
-}
+use crate::input::envelope::catalog::Form;
+use crate::input::envelope::fields::{Fields, Value};
+use crate::input::envelope::text_header::{fields_of, is_title, without_colours};
 
 /// Reads all lines. One without a header belongs to the record before it.
 pub(super) fn read(
     input: &mut dyn BufRead,
     pattern: &Regex,
-    layout: &Layout,
+    form: &Form,
     sink: PieceSink<'_>,
 ) -> io::Result<()> {
     let mut bytes = Vec::new();
     let mut fields = Fields::default();
     while read_line(input, &mut bytes)? {
         let line = without_colours(decode_text(&std::mem::take(&mut bytes)).into_owned());
-        if let Some(found) = pattern.captures(&line) {
-            fields = Fields::default();
-            for label in LABEL.captures_iter(found.name("labels").map_or("", |labels| labels.as_str())) {
-                fields.insert(
-                    label[1].to_owned(),
-                    Value::parse(&label[2]).unwrap_or(Value::text(&label[2])).into_owned(),
-                );
-            }
-            let names = pattern.capture_names().flatten().filter(|name| *name != "labels");
-            names.for_each(|name| fields.insert(name, Value::text(found[name].to_owned())));
+        if let Some(found) = fields_of(&line, pattern) {
+            fields = found;
         } else if fields.is_empty() {
-            if !is_title(layout, &line) {
+            if !is_title(form, &line) {
                 sink(Piece::Stray(line))?;
             }
             continue;

@@ -58,7 +58,11 @@ impl Lines {
             out.push(b'@');
             serde_json::to_writer(&mut *out, origin).expect("an origin is valid JSON");
             out.push(b'\n');
-            self.origin = Some(origin.clone());
+            match &mut self.origin {
+                // Each relayed line has another envelope.
+                Some(last) if last.origin == origin.origin => last.envelope.clone_from(&origin.envelope),
+                last => *last = Some(origin.clone()),
+            }
         }
         let is_long = line.text.len() > max_len;
         let text = if is_long { &line.text[..truncated_len(line.text, max_len)] } else { line.text };

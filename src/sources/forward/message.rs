@@ -9,8 +9,8 @@
 //! An entry with an unexpected time or record is kept: with the time of its arrival, or as its JSON.
 
 use super::decoder::{Line, LineOrigin, Lines};
+use super::members::{MAX_NAME_BYTES, Record, RelayedLine, TextMember};
 use super::msgpack::{Reader, Token};
-use super::record::{MAX_NAME_BYTES, Record, RelayedLine, TextMember};
 use crate::event::envelope::text_members;
 use crate::event::{NO_TIME, Nanos, Origin, OutputStream, SECOND, template_of};
 use crate::input::receiver::{ContentEncoding, Refusal, buffer_limit};
@@ -181,16 +181,20 @@ impl Converter {
                     pod.labels.extend_from_slice(&origin.origin.labels);
                     LineOrigin::from(pod)
                 });
-                let origin = pod.as_ref().unwrap_or(origin);
                 if let Some(line) = members.line() {
-                    self.add_relayed_line(line, time, origin.origin.clone(), out);
+                    self.add_relayed_line(
+                        line,
+                        time,
+                        pod.map_or_else(|| origin.origin.clone(), |pod| pod.origin),
+                        out,
+                    );
                     return Some(());
                 }
                 let mut text = Vec::new();
                 let is_truncated = !record.write_json(0, &mut text)?;
                 let line =
                     Line { text: &text, is_json: true, is_truncated, stream: OutputStream::None, time };
-                out.push(origin, &line, self.max_line_bytes);
+                out.push(pod.as_ref().unwrap_or(origin), &line, self.max_line_bytes);
             }
         }
         Some(())

@@ -5,12 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use super::unwrap::pairs_of;
 use crate::event::envelope::{CONTINUATION, FURTHER_LINE, text_members};
 use crate::event::json::{self, JsonType};
 use crate::event::{Nanos, SECOND, SharedOrigin, Wrapping};
 use crate::grammar::formats::{LineTime, parse_time};
 use crate::grammar::key_aliases::{KeyRole, role};
+use crate::input::envelope::place::pairs_of;
 
 /// The keys under which shippers and services number each row.
 const BOOKKEEPING: [&str; 8] = ["offset", "insertId", "eventId", "_id", "uid", "seq", "sequence", "__CURSOR"];

@@ -1,35 +1,29 @@
-//! Finds the log line inside each record of a shipper or a log service, whatever the record's layout.
+//! Unwraps the rows of a shipper or a log service as they arrive, with the [unwrapper](crate::input::envelope).
 //!
-//! * [`sample`] decides from the first records of each origin where the line and its time are.
-//! * [`split`] narrows the rows to their lines, which `parse` then joins and parses like a bare log.
+//! * The first rows of each origin decide their form.
+//! * [`mod@split`] narrows the rows to their lines, which `parse` then joins and parses like a bare log.
 //! * [`mod@merge`] parses each envelope as it would be without unwrapping, and adds the line's level, time and fields. A
 //!   record therefore loses nothing, and `extract` reads the line through [`Batch::with_inner_lines`].
 //!
 //! Tables and documents with a list of records are converted to lines before, by `input/exports.rs`.
 
 mod merge;
-mod place;
-mod sample;
-mod service_prefix;
+mod split;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use rustc_hash::FxHashMap;
 use serde::{Deserialize, Serialize};
 
 pub(super) use merge::merge;
-pub(super) use place::pairs_of;
-pub use sample::find_fields;
+pub(super) use split::split;
 
 use super::origin_hash::origin_hash;
 use crate::event::envelope::EnvelopeFields;
-use crate::event::{Batch, Identity, Origin, Row, RowFlags, SharedOrigin, Wrapping, json, template_of};
-use crate::grammar::formats::{LineTime, own_level, parse_time, parse_time_prefix};
-use crate::input::exports::{ListedRecords, server_name};
-use place::{FoundLine, text_of};
-use sample::EnvelopeLayout;
-use service_prefix::ServicePrefix;
+use crate::event::{Batch, Row, RowFlags, SharedOrigin, json};
+use crate::grammar::formats::{LineTime, parse_time, parse_time_prefix};
+use crate::input::envelope::place;
+use crate::input::envelope::sampled_form::SampledForm;
 
 /// The most records and bytes in a sample.
 const SAMPLE_RECORDS: usize = 200;
@@ -47,10 +41,7 @@ const MAX_DECISIONS: usize = 512;
 /// The subject of that decision.
 const NO_KEYS: u64 = 0;
 
-/// Leaves room in a batch for the origins that later stages add.
-const MAX_ORIGINS: usize = 60_000;
-
-/// The decisions of one partition. A restart keeps the layouts, and takes a new sample of an ordinary log.
+/// The decisions of one partition. A restart keeps the forms, and takes a new sample of an ordinary log.
 #[derive(Clone, Debug, Default)]
 pub struct UnwrapState(Vec<Arc<Decision>>);
 
@@ -59,16 +50,19 @@ struct Decision {
     /// The hash of an origin, which is odd, or of the keys that the records of several have, which is even.
     origin: u64,
     /// `None` for an ordinary log.
-    layout: Option<Arc<EnvelopeLayout>>,
+    form: Option<Arc<SampledForm>>,
     /// `None` once the decision is final.
     sample: Option<Vec<Vec<u8>>>,
+    /// The origin that the last header of a text has named. The lines without a header belong to it.
+    last_server: Option<Arc<SharedOrigin>>,
 }
 
 /// A decision in the saved state.
 #[derive(Serialize, Deserialize)]
 pub(super) struct SavedDecision {
     origin: u64,
-    layout: Option<EnvelopeLayout>,
+    #[serde(rename = "layout")]
+    form: Option<SampledForm>,
     is_final: bool,
 }
 
@@ -76,15 +70,20 @@ impl UnwrapState {
     pub(super) fn save(&self) -> Vec<SavedDecision> {
         let save = |decision: &Arc<Decision>| SavedDecision {
             origin: decision.origin,
-            layout: decision.layout.as_deref().cloned(),
-            is_final: decision.sample.is_none() && decision.layout.is_some(),
+            form: decision.form.as_deref().cloned(),
+            is_final: decision.sample.is_none() && decision.form.is_some(),
         };
         self.0.iter().map(save).collect()
     }
 
     pub(super) fn restore(saved: Vec<SavedDecision>) -> UnwrapState {
-        let restore = |SavedDecision { origin, layout, is_final }| {
-            Arc::new(Decision { origin, layout: layout.map(Arc::new), sample: (!is_final).then(Vec::new) })
+        let restore = |SavedDecision { origin, form, is_final }| {
+            Arc::new(Decision {
+                origin,
+                form: form.map(Arc::new),
+                sample: (!is_final).then(Vec::new),
+                last_server: None,
+            })
         };
         UnwrapState(saved.into_iter().take(MAX_DECISIONS + 1).map(restore).collect())
     }
@@ -98,7 +97,7 @@ impl UnwrapState {
             return None;
         }
 
-        self.0.push(Arc::new(Decision { origin, layout: None, sample: Some(Vec::new()) }));
+        self.0.push(Arc::new(Decision::open(origin)));
         Some(self.0.len() as u16 - 1)
     }
 
@@ -111,18 +110,26 @@ impl UnwrapState {
         self.index_of(keys, MAX_DECISIONS).or_else(|| self.index_of(NO_KEYS, usize::MAX))
     }
 
-    /// The layout of the batch's log, if that has only one origin.
-    fn only_layout(&self, batch: &Batch) -> Option<&EnvelopeLayout> {
+    /// The form of the batch's log, if that has only one origin.
+    fn only_form(&self, batch: &Batch) -> Option<&SampledForm> {
         let [only] = &self.0[..] else { return None };
-        only.layout.as_deref().filter(|_| only.origin == origin_hash(&batch.origins[0].origin))
+        if only.form.is_some() && only.origin == origin_hash(&batch.origins[0].origin) {
+            only.form.as_deref()
+        } else {
+            None
+        }
     }
 
-    fn layout(&self, index: u16) -> Option<&EnvelopeLayout> {
-        self.0.get(usize::from(index))?.layout.as_deref()
+    fn form(&self, index: u16) -> Option<&SampledForm> {
+        self.0.get(usize::from(index))?.form.as_deref()
     }
 }
 
 impl Decision {
+    fn open(origin: u64) -> Decision {
+        Decision { origin, sample: Some(Vec::new()), ..Decision::default() }
+    }
+
     /// Adds records to an open sample, and decides again.
     fn extend(&mut self, records: impl Iterator<Item = Vec<u8>>, named: &EnvelopeFields, log: &str) {
         let Some(sample) = &mut self.sample else { return };
@@ -138,85 +145,16 @@ impl Decision {
 
         if is_first {
             named.warn_of_missing(log, |name| {
-                sample.iter().any(|record| place::find_field(record, name).is_some())
+                sample.iter().any(|record| place::text_of(record, name).is_some())
             });
         }
 
-        // Held records still need the layout that has split them.
-        let found = EnvelopeLayout::infer(&Vec::from_iter(sample.iter().map(Vec::as_slice)), named);
-        self.layout = found.map(Arc::new).or(self.layout.take());
+        // Held records still need the form that has split them.
+        let found = SampledForm::infer(&Vec::from_iter(sample.iter().map(Vec::as_slice)), named);
+        self.form = found.map(Arc::new).or(self.form.take());
         if sample.len() >= MIN_SAMPLE_RECORDS || bytes > SAMPLE_BYTES {
             self.sample = None;
         }
-    }
-}
-
-/// Narrows the rows that are envelopes to their lines. Each gets an origin of its own, which holds the envelope.
-pub(super) fn split(state: &mut UnwrapState, batch: &mut Batch, named: &EnvelopeFields) {
-    // A container's log is no shipper's output.
-    let is_automatic = *named == EnvelopeFields::default();
-    if is_automatic && batch.partition.identity == Identity::Container {
-        return;
-    }
-
-    let scopes = decide(state, batch, named);
-    if state.0.iter().all(|decision| decision.layout.is_none()) {
-        return;
-    }
-    // Records that lack only their time need only one parse.
-    if let Some(layout) = state.only_layout(batch).filter(|layout| layout.lone_time_field().is_some()) {
-        batch.inner_lines.layout = Some(layout.description.clone());
-        return;
-    }
-
-    let mut servers = ServerOrigins::default();
-    let mut previous = None;
-    for at in 0..batch.rows.len() {
-        let row = batch.rows[at];
-        let Some(index) = decision_of(state, &scopes, batch, &row) else { continue };
-        let Some(layout) = state.layout(index).filter(|_| batch.origins.len() < MAX_ORIGINS) else {
-            continue;
-        };
-        batch.inner_lines.layout.get_or_insert_with(|| layout.description.clone());
-
-        let span = if row.raw.is_escaped() { batch.text.make_plain(row.raw) } else { row.raw };
-        let before = previous.take();
-        let record = batch.text.stored(span);
-        let Some(line) = layout.find_line(record) else {
-            continue;
-        };
-
-        let envelope = String::from_utf8_lossy(record).into_owned();
-        let mut origin = servers.origin_of(layout, record, &batch.origins[usize::from(row.origin)]);
-        let mut writer = place::hash_of(record, &layout.writer);
-        let mut raw = span.slice(line.range.start, line.range.end).escaped(line.is_escaped);
-        for inner in std::iter::successors(layout.inner.as_deref(), |layout| layout.inner.as_deref()) {
-            let span = if raw.is_escaped() { batch.text.make_plain(raw) } else { raw };
-            let record = batch.text.stored(span);
-            let Some(line) = inner.find_line(record) else { break };
-            origin = servers.origin_of(inner, record, &origin);
-            writer = writer.rotate_left(1) ^ place::hash_of(record, &inner.writer);
-            raw = span.slice(line.range.start, line.range.end).escaped(line.is_escaped);
-        }
-
-        let before = before.map(|span| batch.text.stored(span));
-        // The joiner compares all members of a blank line's record.
-        let is_compared = raw.is_empty() && envelope.starts_with('{');
-        if !is_compared
-            && may_continue(batch.text.stored(raw))
-            && would_vanish(layout, batch.text.stored(span), &line, before)
-        {
-            continue;
-        }
-        previous = Some(span);
-
-        let wrapping = Some(Wrapping::Inferred { layout: index, writer: writer as u32 });
-        let origin = SharedOrigin { envelope, wrapping, ..SharedOrigin::clone(&origin) };
-        let row = &mut batch.rows[at];
-        row.raw = raw;
-        row.message = row.raw;
-        row.origin = batch.origins.len() as u16;
-        batch.origins.push(Arc::new(origin));
     }
 }
 
@@ -259,11 +197,14 @@ fn decide(state: &mut UnwrapState, batch: &Batch, named: &EnvelopeFields) -> Vec
         }
     }
 
-    // A saved layout may stem from other settings.
+    // A saved form may stem from other settings, or from another catalog.
     for decision in &mut state.0 {
-        if decision.layout.as_ref().is_some_and(|layout| layout.named != *named) {
-            *decision =
-                Arc::new(Decision { origin: decision.origin, layout: None, sample: Some(Vec::new()) });
+        if decision
+            .form
+            .as_ref()
+            .is_some_and(|form| form.named != *named || form.listed.is_some() && form.listed_form().is_none())
+        {
+            *decision = Arc::new(Decision::open(decision.origin));
         }
     }
 
@@ -286,76 +227,8 @@ fn decide(state: &mut UnwrapState, batch: &Batch, named: &EnvelopeFields) -> Vec
     scopes
 }
 
-/// Whether a line, which may be escaped, is blank or indented.
-fn may_continue(line: &[u8]) -> bool {
-    matches!(line, [] | [b' ' | b'\t', ..] | [b'\\', b't', ..])
-}
-
-/// Whether a line would become part of a record that is less serious than its envelope.
-fn would_vanish(layout: &EnvelopeLayout, record: &[u8], line: &FoundLine, before: Option<&[u8]>) -> bool {
-    own_level(record).is_some_and(|(level, word)| {
-        layout.is_serious(level)
-            && !line.range.contains(&word.start)
-            && before.and_then(own_level).is_none_or(|(earlier, _)| earlier < level)
-    })
-}
-
 /// The first time among the fields of a record, or at its start.
 pub(super) fn first_time(record: &[u8]) -> Option<LineTime> {
     let of_field = || place::fields(record).iter().find_map(|(_, found)| parse_time(&found.to_text(record)));
     parse_time_prefix(record.strip_prefix(b"[").unwrap_or(record)).map(|(time, _)| time).or_else(of_field)
-}
-
-/// Finds the origins that a batch's envelopes name.
-#[derive(Default)]
-struct ServerOrigins {
-    /// By the address of the enclosing origin, and the texts of the server and the container.
-    known: FxHashMap<(usize, String, Option<String>), Arc<SharedOrigin>>,
-    listed: Option<ListedRecords>,
-}
-
-impl ServerOrigins {
-    fn origin_of(
-        &mut self,
-        layout: &EnvelopeLayout,
-        record: &[u8],
-        own: &Arc<SharedOrigin>,
-    ) -> Arc<SharedOrigin> {
-        if own.origin.deployment.is_some() && layout.named.server.is_none() {
-            return own.clone();
-        }
-        let Origin { deployment: Some(server), template, container, .. } = self.read(layout, record) else {
-            return own.clone();
-        };
-
-        let key = (Arc::as_ptr(own).addr(), server, container);
-        let origin = self.known.entry(key).or_insert_with_key(|(_, server, container)| {
-            let Some(name) = server_name(server.clone()) else { return own.clone() };
-            SharedOrigin::new(Origin {
-                template: template.or_else(|| template_of(&name).map(str::to_owned)),
-                deployment: Some(name),
-                container: container.clone(),
-                ..own.origin.clone()
-            })
-        });
-        origin.clone()
-    }
-
-    /// The names in a record.
-    fn read(&mut self, layout: &EnvelopeLayout, record: &[u8]) -> Origin {
-        if layout.has_service_prefix() {
-            return ServicePrefix::parse(record).map(|prefix| prefix.to_origin()).unwrap_or_default();
-        }
-        if layout.is_listed && self.listed.is_none() {
-            self.listed = ListedRecords::like(record);
-        }
-        if layout.is_listed
-            && let Some(listed) = &mut self.listed
-        {
-            return listed.origin_of(record).unwrap_or_default();
-        }
-
-        let text = |name: &Option<String>| text_of(record, name.as_deref()?);
-        Origin { deployment: text(&layout.server), container: text(&layout.container), ..Origin::default() }
-    }
 }

@@ -10,20 +10,21 @@ use super::super::record::{RecordContext, RecordParser};
 use super::super::row_level;
 use super::super::settings::ParseFormat;
 use super::UnwrapState;
-use super::place::{find_field, text_of};
-use super::sample::{EnvelopeLayout, names_tool};
 use crate::event::time_resolution::{DefaultZone, ZoneState, set_time};
 use crate::event::{
     Batch, Cell, Field, Levels, NO_TIME, OutputStream, RecordField, Row, RowFlags, SharedOrigin, Value,
     Wrapping,
 };
-use crate::grammar::formats::{LineTime, own_level};
+use crate::grammar::formats::LineTime;
 use crate::grammar::level_scale::{LevelScale, level_word};
+use crate::input::envelope::place::{select, text_of};
+use crate::input::envelope::sample::names_tool;
+use crate::input::envelope::sampled_form::SampledForm;
 use crate::lexer::date_order::DateOrders;
 use crate::lexer::short_text::split_lines;
 use crate::lexer::timestamp;
 
-/// Merges the rows from `first` on that [`split`](super::split) has narrowed.
+/// Merges the rows from `first` on that [`split`](super::split()) has narrowed.
 pub(in super::super) fn merge(
     state: &UnwrapState,
     scale: &mut LevelScale,
@@ -33,7 +34,7 @@ pub(in super::super) fn merge(
     date_orders: DateOrders,
 ) {
     // The rows without a line have stayed whole.
-    if let Some(name) = state.only_layout(batch).and_then(|layout| layout.time.as_deref()) {
+    if let Some(name) = state.only_form(batch).and_then(|form| form.time.as_deref()) {
         let mut zone_state = ZoneState { date_orders, ..ZoneState::default() };
         for at in first..batch.rows.len() {
             let mut row = batch.rows[at];
@@ -56,14 +57,25 @@ pub(in super::super) fn merge(
     merger.zone_state.date_orders = date_orders;
     for at in first..batch.rows.len() {
         let own = usize::from(batch.rows[at].origin);
-        let Some(SharedOrigin { envelope, wrapping: Some(Wrapping::Inferred { layout, .. }), .. }) =
-            envelopes.get(own).map(Arc::as_ref)
+        let Some(SharedOrigin {
+            envelope,
+            wrapping: Some(Wrapping::Inferred { layout, stream, level, .. }),
+            ..
+        }) = envelopes.get(own).map(Arc::as_ref)
         else {
             continue;
         };
         batch.rows[at].origin = plain_origins[own];
-        if let Some(layout) = state.layout(*layout).filter(|_| batch.rows[at].alive()) {
-            merger.merge_row(batch, at, envelope.as_bytes(), layout);
+        if let Some(form) = state.form(*layout).filter(|_| batch.rows[at].alive()) {
+            merger.merge_row(batch, at, envelope, form);
+            let row = &mut batch.rows[at];
+            if row.level.is_none() {
+                row.level = form.level_of(*level, None);
+            }
+            if row.stream == OutputStream::None && *stream != OutputStream::None {
+                row.stream = *stream;
+                row.flags.set(RowFlags::STREAM_OF_ENVELOPE);
+            }
         }
     }
 }
@@ -81,7 +93,7 @@ fn time_in_field(batch: &Batch, row: &Row, name: &str) -> Option<LineTime> {
     }
 
     let text = text_of(split_lines(batch.text.plain(row.raw, &mut Vec::new())).next()?, name)?;
-    timestamp::parse_time(text.as_bytes())
+    timestamp::parse_time(text.trim_ascii().as_bytes())
 }
 
 /// Replaces the origins that hold an envelope by their server's. Returns for each origin the first equal one.
@@ -110,32 +122,43 @@ struct Merger<'a> {
 }
 
 impl Merger<'_> {
-    fn merge_row(&mut self, batch: &mut Batch, at: usize, record: &[u8], layout: &EnvelopeLayout) {
-        if let Some(inner) = &layout.inner
-            && let Some(middle) = layout.find_line(record).map(|line| line.to_text(record))
-            && inner.find_line(&middle).is_some()
+    fn merge_row(&mut self, batch: &mut Batch, at: usize, envelope: &str, form: &SampledForm) {
+        if let Some(inner) = &form.inner
+            && let Some(middle) = form.line_of(envelope)
+            && inner.line_of(&middle).is_some()
         {
             self.merge_row(batch, at, &middle, inner);
         }
 
+        let record = envelope.as_bytes();
         let mut line = batch.rows[at];
-        let (mut outer, extra) = self.parse_envelope(batch, &line, record, layout);
+        let (mut outer, extra) = self.parse_envelope(batch, &line, record, form);
         let envelope_level = outer
             .level
-            .filter(|level| line.level.is_none_or(|own| own == *level) || !is_level_of_line(record, layout));
-        let mut kept_level = None;
+            .filter(|level| line.level.is_none_or(|own| own == *level) || !form.has_level_in_line(envelope));
 
         let is_blank = batch.text.stored(line.raw).trim_ascii().is_empty();
-        outer.level = if is_blank { envelope_level } else { layout.level_of(envelope_level, line.level) };
+        outer.level = if is_blank { envelope_level } else { form.level_of(envelope_level, line.level) };
         let later = row_level::of_later_records(batch.text.plain(line.raw, &mut Vec::new()));
-        if envelope_level.is_some() && outer.level.max(later) != envelope_level {
-            kept_level = row_level::level_member(record, outer.raw);
-        }
+        // An envelope's level that the line outranks stays as a field.
+        let is_outranked = envelope_level.is_some() && outer.level.max(later) != envelope_level;
+        let kept_level = if is_outranked { row_level::level_member(record, outer.raw) } else { None };
         if line.level.is_none() {
             outer.flags.set(RowFlags::LEVEL_OF_ENVELOPE);
         }
         if outer.timestamp == NO_TIME {
             outer.timestamp = line.timestamp;
+        }
+        if outer.timestamp == NO_TIME
+            && let Some(time) = form.header_part(envelope, "time")
+        {
+            set_time(
+                batch,
+                &mut outer,
+                timestamp::parse_time(time.as_str().as_bytes()),
+                &mut self.zone_state,
+                self.zone,
+            );
         }
         let has_own_level_text =
             outer.level.is_some() && outer.level != line.level && !extra.level_text.is_empty();
@@ -146,8 +169,16 @@ impl Merger<'_> {
             batch.set_outer_logger(at, extra.logger);
         }
 
-        merge_text(batch, &mut outer, &line, record, layout);
+        merge_text(batch, &mut outer, &line, envelope, form);
         merge_fields(batch, &mut outer, &mut line, kept_level);
+        if let Some(lifted) = form.lifted_fields(envelope) {
+            // `extract` must find a call whose members a service has moved into an object of its own.
+            let mut fields = batch.store_members(&lifted);
+            fields.retain(|field| batch.own_value(&line, batch.text.stored(field.key)) == Value::Missing);
+            fields.extend_from_slice(batch.record_fields(&line));
+            set_fields(batch, &mut line, &fields);
+            batch.inner_lines.lifted_from.insert(line.key, outer.raw);
+        }
         for flag in [RowFlags::PARSED, RowFlags::CRASH, RowFlags::EXTRACTED] {
             if line.flags.has(flag) {
                 outer.flags.set(flag);
@@ -160,13 +191,13 @@ impl Merger<'_> {
         row_level::raise(batch, at, later);
     }
 
-    /// Parses a record as without unwrapping, and applies the layout's fields for the time and the level.
+    /// Parses a record as without unwrapping, and applies the form's fields for the time and the level.
     fn parse_envelope(
         &mut self,
         batch: &mut Batch,
         line: &Row,
         record: &[u8],
-        layout: &EnvelopeLayout,
+        form: &SampledForm,
     ) -> (Row, ExtraFields) {
         let raw = batch.text.push(record);
         let mut outer =
@@ -183,74 +214,58 @@ impl Merger<'_> {
         // Only the line can be a line of mcpp's export.
         outer.flags.clear(RowFlags::EXTRACTED);
 
-        if outer.stream == OutputStream::None
-            && let Some(name) = &layout.stream
-        {
-            outer.stream = match batch.own_value(&outer, name.as_bytes()) {
-                Value::Text(b"stdout") | Value::Escaped(b"stdout") => OutputStream::Stdout,
-                Value::Text(b"stderr") | Value::Escaped(b"stderr") => OutputStream::Stderr,
-                _ => OutputStream::None,
-            };
-            outer.flags.set(RowFlags::STREAM_OF_ENVELOPE);
-        }
-
-        let time =
-            layout.time.as_deref().and_then(|name| timestamp::parse_time(text_of(record, name)?.as_bytes()));
+        let time = form.time.as_deref().and_then(|name| time_in_field(batch, &outer, name));
         set_time(batch, &mut outer, time, &mut self.zone_state, self.zone);
 
-        let named = layout.level.as_deref().and_then(|name| text_of(record, name));
-        if let Some(level) =
-            named.as_ref().and_then(|text| level_word(text.as_bytes(), b"level", record, *self.scale))
+        let named = form.level.as_deref().and_then(|name| text_of(record, name));
+        let named = named.as_deref().map(str::trim_ascii).filter(|text| !text.is_empty());
+        if let Some(level) = named.and_then(|text| level_word(text.as_bytes(), b"level", record, *self.scale))
         {
             outer.level = Some(level);
         }
-        let written = named.as_ref().map_or(batch.text.stored(extra.level_text), |text| text.as_bytes());
+        let written = named.map_or(batch.text.stored(extra.level_text), |text| text.as_bytes());
         *self.scale = self.scale.after(written, record);
         (outer, extra)
     }
 }
 
-/// Whether a record's level is a word of its line, which the parser of a header has found behind a prefix.
-fn is_level_of_line(record: &[u8], layout: &EnvelopeLayout) -> bool {
-    let is_inside = || {
-        let line = layout.find_line(record).filter(|line| line.range.start > 0)?;
-        Some(line.range.contains(&own_level(record)?.1.start))
-    };
-    !record.starts_with(b"{") && is_inside().unwrap_or(false)
-}
-
 /// Appends the lines that have joined the first one to the envelope's text and message. An envelope without a message
 /// gets that of its line.
-fn merge_text(batch: &mut Batch, outer: &mut Row, line: &Row, record: &[u8], layout: &EnvelopeLayout) {
+fn merge_text(batch: &mut Batch, outer: &mut Row, line: &Row, envelope: &str, form: &SampledForm) {
+    let record = envelope.as_bytes();
     let lacks_message =
         outer.message == outer.raw && (outer.flags.has(RowFlags::JSON) || outer.fields_len > 0);
     let mut later = Vec::new();
     if line.records > 1 {
-        let first = layout.find_line(record).map_or(0, |found| found.to_text(record).len());
+        let first = form.line_of(envelope).map_or(0, |first| first.len());
         later = batch.text.plain(line.raw, &mut Vec::new()).get(first..).unwrap_or_default().to_vec();
     }
 
     if !later.is_empty() {
-        let message = [batch.text.plain(outer.message, &mut Vec::new()), &later].concat();
+        let mut scratch = Vec::new();
+        let first = batch.text.plain(outer.message, &mut scratch);
+        let message = [first.strip_suffix(b"\n").unwrap_or(first), &later].concat();
         outer.message = batch.text.push(&message);
         outer.raw = batch.text.push(&[record, &later].concat());
     }
     // Only the line's own parser can join the wrapped parts of a message.
     let is_wrapped_text = !later.is_empty() && !outer.flags.has(RowFlags::JSON) && outer.level.is_some();
-    if lacks_message || is_wrapped_text || layout.named.line.is_some() || layout.has_service_prefix() {
-        keep_message_as_field(batch, outer, record);
+    if lacks_message || is_wrapped_text || form.has_message_of_line() {
+        keep_message_as_field(batch, outer, envelope);
         outer.message = line.message;
         outer.flags.set(RowFlags::SEARCHED_WHOLE);
     }
 }
 
 /// Keeps the message that `parse` has taken from the envelope's members, before another one replaces it.
-fn keep_message_as_field(batch: &mut Batch, outer: &mut Row, record: &[u8]) {
-    for name in crate::event::field::aliases_of(Field::MESSAGE) {
+fn keep_message_as_field(batch: &mut Batch, outer: &mut Row, envelope: &str) {
+    let names = crate::event::field::aliases_of(Field::MESSAGE);
+    let messages = select(envelope, names);
+    for name in names {
         if batch.own_value(outer, name.as_bytes()) == Value::Missing
-            && let Some(found) = find_field(record, name)
+            && let Some(text) = messages.member(name).and_then(|value| value.as_str())
         {
-            let value = Cell::Text(batch.text.push(&found.to_text(record)));
+            let value = Cell::Text(batch.text.push(text.as_bytes()));
             let field = RecordField { key: batch.text.push(name.as_bytes()), value };
             let fields = Vec::from_iter(batch.record_fields(outer).iter().copied().chain([field]));
             return set_fields(batch, outer, &fields);

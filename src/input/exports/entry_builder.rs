@@ -1,30 +1,22 @@
-//! Finds the time, the server and the original line in a record of an export.
+//! Turns a record of an export into an [`Entry`] for the sort: reads its time, and renders the fields that unwrapping leaves.
 
 use std::borrow::Cow;
-use std::ops::Range;
-
-use rustc_hash::FxHashMap;
 
 use super::ExportOptions;
 use super::entry::{Entry, Provenance, omit_unchanged};
-use super::fields::{Fields, Initials, Value, starts_with_key};
-use super::layouts::{CATALOG, Layout, Part};
-use super::parts::{Parts, flatten, narrow, to_class, to_id, to_number, to_text, to_true};
 use crate::event::envelope::EXPORT_MEMBERS;
 use crate::event::field::RECORD_PREFIX;
 use crate::event::time_resolution::{DefaultZone, ZoneState, resolve};
-use crate::event::{Field, Level, NO_TIME, Nanos, Origin, template_of, time};
-use crate::input::decode::{owner_of_pod, service_of_task};
-use crate::lexer::export_line::is_whole_export_line;
-use crate::lexer::json;
+use crate::event::{Field, Level, NO_TIME, Nanos, time};
+use crate::input::envelope::catalog::Form;
+use crate::input::envelope::fields::{Fields, Value, starts_with_key};
+use crate::input::envelope::layout::{EnvelopeLayout, Part};
+use crate::input::envelope::parts::{Parts, to_class, to_id, to_number, to_text, to_true};
+use crate::input::envelope::unwrapper::{Unwrapped, Unwrapper};
 use crate::lexer::timestamp::{self, LineTime};
 
 /// Limit on the fields beside a line: half of the decoder's limit on both.
 pub(super) const MAX_FIELD_BYTES: usize = crate::input::decode::DEFAULT_LINE_LIMIT / 2;
-
-/// Limits on the names of logs whose servers are remembered.
-const MAX_CACHED_NAMES: usize = 4096;
-const MAX_CACHED_NAME_LEN: usize = 512;
 
 /// The facts about a record that its [`Entry`] does not keep.
 #[derive(Clone, Copy, Default)]
@@ -38,44 +30,29 @@ pub(super) struct RecordFacts {
     pub is_shortened: bool,
 }
 
-/// Takes the records of one export apart.
-pub(super) struct RecordSplitter<'l> {
-    layout: &'l Layout,
+/// Builds the entries of one export.
+pub(super) struct EntryBuilder<'l> {
+    layout: &'l EnvelopeLayout,
     zone: Option<DefaultZone>,
     zone_state: ZoneState,
     /// The names that the command reads, and that no built-in field has. They keep the values that they have in the record.
     asked: Vec<String>,
-    /// The results of [`find_server`].
-    servers: FxHashMap<String, Option<Range<usize>>>,
+    unwrapper: Unwrapper,
     envelope: Vec<u8>,
     hidden: Vec<u8>,
 }
 
-/// The names of a record's origin.
-struct OriginNames<'a> {
-    deployment: Option<Cow<'a, str>>,
-    template: Option<Cow<'a, str>>,
-    container: Option<Cow<'a, str>>,
-}
-
-/// A record's line.
-struct Line<'a> {
-    text: Cow<'a, str>,
-    /// The keys that it has in common with its record, if it is JSON. A shipper has copied these members.
-    copied: Vec<String>,
-}
-
-impl<'l> RecordSplitter<'l> {
-    pub fn new(layout: &'l Layout, options: &ExportOptions) -> RecordSplitter<'l> {
+impl<'l> EntryBuilder<'l> {
+    pub fn new(form: &'l Form, options: &ExportOptions) -> EntryBuilder<'l> {
         let mut zone_state = ZoneState::default();
         zone_state.date_orders = options.date_orders.unwrap_or(zone_state.date_orders);
         let asked = options.fields.iter().filter(|name| Field::named(name).known().is_none());
-        RecordSplitter {
-            layout,
-            zone: options.zone.filter(|_| !layout.utc),
+        EntryBuilder {
+            layout: &form.layout,
+            zone: options.zone.filter(|_| !form.utc),
             zone_state,
             asked: asked.map(|name| name.strip_prefix(RECORD_PREFIX).unwrap_or(name).to_owned()).collect(),
-            servers: FxHashMap::default(),
+            unwrapper: Unwrapper::default(),
             envelope: Vec::new(),
             hidden: Vec::new(),
         }
@@ -87,31 +64,21 @@ impl<'l> RecordSplitter<'l> {
     }
 
     /// Appends a record's encoded [`Entry`] to `out`. A record without a line is its own line.
-    pub fn split(&mut self, mut fields: Fields<'_>, out: &mut Vec<u8>) -> RecordFacts {
+    pub fn build(&mut self, fields: Fields<'_>, out: &mut Vec<u8>) -> RecordFacts {
         let asked = fields.iter().filter(|(key, _)| self.asked.iter().any(|name| starts_with_key(name, key)));
         let original = Fields::from_iter(asked.map(|(key, value)| (key.to_owned(), value.clone())));
 
-        flatten(&mut fields, self.layout);
-        let mut parts = Parts { fields, layout: self.layout };
+        let mut parts = Parts::open(fields, self.layout);
         let time = self.take_time(&mut parts);
-        let line = take_line(&mut parts);
-        if line.as_ref().is_some_and(|line| is_whole_export_line(line.text.as_bytes())) {
-            parts.fields = Fields::default();
-        }
-
-        let origin = self.take_origin(&mut parts);
-        let stream = parts
-            .take(Part::Stream, |value| to_text(value).filter(|name| name == "stdout" || name == "stderr"));
-        let level = take_level(&mut parts);
+        let Unwrapped { line, origin, stream, level, copied, .. } = self.unwrapper.unwrap(&mut parts);
         let sequence = parts.find(Part::Sequence, to_number).map(|(_, number)| number as u64);
-        let copied = line.as_ref().map_or(&[][..], |line| &line.copied);
         parts.fields.retain(|key, value| {
             copied.binary_search_by(|other| other.as_str().cmp(key)).is_err() && !value.is_empty()
         });
 
-        let has_line = line.as_ref().is_some_and(|line| !line.text.is_empty());
+        let has_line = line.as_ref().is_some_and(|line| !line.is_empty());
         let text = match line {
-            Some(line) => line.text,
+            Some(line) => line,
             None if is_own_event(&parts) => "".into(),
             None => Value::Object(std::mem::take(&mut parts.fields)).to_string().into(),
         };
@@ -128,7 +95,7 @@ impl<'l> RecordSplitter<'l> {
             has_error,
             level,
             sequence,
-            stream: as_bytes(&stream),
+            stream: stream.as_str().unwrap_or_default().as_bytes(),
             origin: [&origin.deployment, &origin.template, &origin.container].map(as_bytes),
             envelope: &self.envelope,
             hidden: &self.hidden,
@@ -136,18 +103,6 @@ impl<'l> RecordSplitter<'l> {
         };
         entry.encode(out);
         RecordFacts { time, has_line, has_counts, is_shortened }
-    }
-
-    /// The origin of a record, if it names a server.
-    pub fn origin_of(&mut self, mut fields: Fields<'_>) -> Option<Origin> {
-        flatten(&mut fields, self.layout);
-        let names = self.take_origin(&mut Parts { fields, layout: self.layout });
-        Some(Origin {
-            deployment: Some(names.deployment?.into_owned()),
-            template: names.template.map(Cow::into_owned),
-            container: names.container.map(Cow::into_owned),
-            ..Origin::default()
-        })
     }
 
     /// Fills `envelope` and `hidden`. Returns whether fields were dropped to leave room for the line.
@@ -213,43 +168,6 @@ impl<'l> RecordSplitter<'l> {
         }
         Some(time)
     }
-
-    fn take_origin<'a>(&mut self, parts: &mut Parts<'a, '_>) -> OriginNames<'a> {
-        let pod = parts.find(Part::Pod, to_text).map(|(_, name)| name);
-        let mut container = parts.find(Part::Container, to_text).map(|(_, name)| name);
-        let (key, mut deployment) =
-            parts.find(Part::Server, |value| self.server_in(&to_text(value)?)).unzip();
-        let is_exact = key == Some("deployment") || parts.has(Part::Id, to_id);
-        parts
-            .fields
-            .retain(|key, value| !(matches!(key, "deployment" | "container") && value.as_str().is_some()));
-
-        if let Some(pod) = pod.filter(|_| !is_exact) {
-            // Many workloads call their container `app`.
-            container = Some([&pod, "/", deployment.as_deref().unwrap_or_default()].concat().into());
-            let owner = narrow(&pod, |pod| Some(owner_of_pod(pod)));
-            deployment = deployment.filter(|_| owner == Some(pod)).or(owner);
-        }
-
-        let stated = is_exact.then(|| parts.take(Part::Template, to_text)).flatten();
-        let template = stated
-            .or_else(|| narrow(deployment.as_ref()?, |name| template_of(name).or(service_of_task(name))));
-        OriginNames { deployment, template, container }
-    }
-
-    fn server_in<'a>(&mut self, name: &Cow<'a, str>) -> Option<Cow<'a, str>> {
-        let range = self.servers.get(&**name).cloned().unwrap_or_else(|| {
-            let found = find_server(name);
-            if self.servers.len() == MAX_CACHED_NAMES {
-                self.servers.clear();
-            }
-            if name.len() <= MAX_CACHED_NAME_LEN {
-                self.servers.insert(name.to_string(), found.clone());
-            }
-            found
-        })?;
-        narrow(name, |name| name.get(range.clone()))
-    }
 }
 
 fn as_bytes<'t>(text: &'t Option<Cow<'_, str>>) -> &'t [u8] {
@@ -278,84 +196,6 @@ fn render_limited(mut fields: Fields<'_>, out: &mut Vec<u8>) -> bool {
     fields = by_size.into_iter().map(|(_, (key, value))| (key.to_owned(), value.clone())).collect();
     render_limited(fields, out);
     true
-}
-
-/// Takes the line out of the record and any shipper's record in it.
-fn take_line<'a>(parts: &mut Parts<'a, '_>) -> Option<Line<'a>> {
-    let (text, is_object) = take_line_text(parts)?;
-    let (line, keys) = Line::new(text, parts);
-    match as_wrapper(&line.text, keys, is_object) {
-        Some(members) => parts.fields.merge(members.into_owned()),
-        None => return Some(line),
-    }
-
-    let (text, _) = take_line_text(parts)?;
-    Some(Line::new(text, parts).0)
-}
-
-/// Also returns whether the field was an object.
-fn take_line_text<'a>(parts: &mut Parts<'a, '_>) -> Option<(Cow<'a, str>, bool)> {
-    // The `log` of the Elastic Common Schema is metadata.
-    let lines = parts
-        .candidates(Part::Line)
-        .filter(|(name, value)| value.as_str().is_some() || value.as_object().is_some() && *name != "log");
-    let (name, _) = lines.min_by_key(|(_, value)| value.is_empty())?;
-    Some(match parts.fields.take(name)? {
-        Value::String(Cow::Borrowed(text)) => (text.trim_end_matches(['\r', '\n']).into(), false),
-        Value::String(Cow::Owned(mut text)) => {
-            text.truncate(text.trim_end_matches(['\r', '\n']).len());
-            (text.into(), false)
-        }
-        object => (object.to_string().into(), true),
-    })
-}
-
-impl<'a> Line<'a> {
-    /// Also returns the initials of the line's keys.
-    fn new(text: Cow<'a, str>, record: &Parts<'_, '_>) -> (Line<'a>, Initials) {
-        let mut keys = Initials::default();
-        let mut copied = Vec::new();
-        if text.starts_with('{') {
-            let end = json::members(text.as_bytes(), |member| {
-                let key = &text[member.key.0..member.key.1];
-                keys.add(Initials::of(key));
-                let is_copy = |own: &Value<'_>| {
-                    !record.layout.is_inferred
-                        || Value::parse(&text[member.value.0..member.value.1])
-                            .is_some_and(|value| to_text(&value) == to_text(own))
-                };
-                if record.fields.member(key).is_some_and(is_copy) {
-                    copied.push(key.to_owned());
-                }
-            });
-            copied.retain(|_| end == Some(text.trim_ascii_end().len()));
-            copied.sort_unstable();
-        }
-        (Line { text, copied }, keys)
-    }
-}
-
-/// The members of a line that is a log shipper's record.
-fn as_wrapper(line: &str, keys: Initials, is_object: bool) -> Option<Fields<'_>> {
-    let is_known =
-        |has: &dyn Fn(&str) -> bool| CATALOG.wrappers.iter().any(|names| names.iter().all(|name| has(name)));
-    if !line.starts_with('{') || !is_object && !is_known(&|name| keys.meets(Initials::of(name))) {
-        return None;
-    }
-
-    let members = Fields::parse(line)?;
-    let is_wrapper = is_known(&|name| members.get(name).is_some()) || is_object && members.len() == 1;
-    (is_wrapper && !is_whole_export_line(line.as_bytes())).then_some(members)
-}
-
-fn take_level(parts: &mut Parts<'_, '_>) -> Option<Level> {
-    let severity =
-        parts.take(Part::Severity, |value| Level::ALL.get(value.as_number::<usize>()?.checked_sub(1)? / 4));
-    let level = parts.take(Part::Level, |value| match value.as_number() {
-        Some(number @ 10..=60) => Level::from_pino(number),
-        _ => Level::parse(value.as_str()?.trim().as_bytes()),
-    });
-    severity.copied().or(level)
 }
 
 /// Whether one of mcpp's sinks has stored a record that has no line.
@@ -390,16 +230,4 @@ fn find_provenance(parts: &Parts<'_, '_>, has_other_parts: bool) -> Provenance {
     } else {
         Provenance::Unknown
     }
-}
-
-fn find_server(name: &str) -> Option<Range<usize>> {
-    match CATALOG.names.iter().find_map(|pattern| pattern.get().captures(name)) {
-        Some(found) => Some(found.get(1)?.range()),
-        None => Some(0..name.len()),
-    }
-}
-
-/// The server in a service's name for a log; `None` if that is only an id.
-pub(crate) fn server_name(name: String) -> Option<String> {
-    Some(name[find_server(&name)?].to_owned())
 }

@@ -6,20 +6,21 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::OnceLock;
 
-use serde::{Deserialize, Serialize};
-
-use super::place::{FoundLine, LinePlace, Padding, fields, find_field};
+use super::catalog::{CATALOG, Form};
+use super::fields::Fields;
+use super::layout::Part;
+use super::place::{FoundLine, LinePlace, Padding, fields, prefix_shape};
+use super::sampled_form::SampledForm;
 use super::service_prefix::names_servers;
+use super::signs::{Signs, level_of_document};
+use super::text_header;
 use crate::event::envelope::EnvelopeFields;
 use crate::event::{Level, Nanos, SECOND, json};
-use crate::grammar::formats::{self, LineTime, ParsedLine, logfmt, own_level};
 use crate::grammar::key_aliases::{KeyRole, role};
-use crate::grammar::level_scale::{LevelScale, level_word};
-use crate::grammar::{line_shape, python_rich};
-use crate::input::exports::{ListedRecords, OriginFields};
 use crate::lexer::export_line::is_whole_export_line;
-use crate::lexer::{ansi, timestamp};
+use crate::lexer::timestamp::{self, LineTime};
 use crate::sorting::{IntoMap as _, SharedSort as _};
 
 /// The separators that may end a prefix, and the most parts that one may have.
@@ -32,9 +33,6 @@ const PREFIX_SAMPLE: usize = 100;
 /// Fewer lines may start alike by chance.
 const MIN_CONSTANT_SAMPLE: usize = 5;
 
-/// The shortest message that makes a text with a time, but no level, a log line. A zone's name is shorter.
-const MIN_MESSAGE_LEN: usize = 8;
-
 /// The times that a number in an unknown field may stand for: 2001 to 2100.
 const PLAUSIBLE_TIMES: std::ops::Range<Nanos> = 1_000_000_000 * SECOND..4_100_000_000 * SECOND;
 
@@ -43,116 +41,6 @@ const MAX_ENVELOPES: usize = 3;
 
 /// The most fields that tell writers apart.
 const MAX_WRITER_FIELDS: usize = 4;
-
-/// Where the records of one origin have their parts.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct EnvelopeLayout {
-    /// A record's line is at the first of these that it has.
-    lines: Vec<LinePlace>,
-    /// The fields that the user has named. A named line replaces the envelope's message.
-    pub named: EnvelopeFields,
-    /// These two replace the time and the level that `parse` finds in an envelope.
-    pub time: Option<String>,
-    pub level: Option<String>,
-    pub server: Option<String>,
-    pub container: Option<String>,
-    #[serde(default)]
-    pub stream: Option<String>,
-    /// The catalog lists these records, and so decides their origins.
-    #[serde(default)]
-    pub is_listed: bool,
-    /// The levels that envelopes have whatever their lines say, because they stand for the stream.
-    stream_levels: BTreeSet<Level>,
-    /// The prefixes of the sample's lines, without their digits.
-    prefixes: BTreeSet<Vec<u8>>,
-    /// The fields that tell the writers apart, such as a host or a file. Only the lines of one writer are joined.
-    pub writer: Vec<String>,
-    /// Set if the lines are envelopes too, as when one shipper has read another's file.
-    pub inner: Option<Box<EnvelopeLayout>>,
-    pub description: String,
-}
-
-/// The signs of a log line in a text.
-#[derive(Clone, Copy, Debug, Default)]
-struct Signs {
-    level: Option<Level>,
-    has_time: bool,
-    /// It is a JSON-RPC message or a tool's line.
-    has_call: bool,
-    /// It is blank or indented, like most lines of a traceback.
-    is_continuation: bool,
-}
-
-impl Signs {
-    fn of(text: &[u8]) -> Signs {
-        let mut plain = Vec::new();
-        ansi::strip_into(text, &mut plain);
-        if plain.starts_with(b"{") {
-            return Signs::of_document(&plain);
-        }
-
-        let line = plain.split(|byte| *byte == b'\n').next().unwrap_or_default();
-        if let Some(header) = python_rich::parse_header(line).filter(|header| header.level.is_some()) {
-            return Signs { level: header.level, has_time: header.time.is_some(), ..Signs::default() };
-        }
-        let mut parsed = ParsedLine::default();
-        let has_header =
-            logfmt::parse_line(line, false, &mut parsed) || formats::parse_line(line, &mut parsed);
-        let needed = if parsed.level.is_some() { 1 } else { MIN_MESSAGE_LEN };
-        let is_line = has_header && parsed.message.len() >= needed;
-        Signs {
-            level: parsed.level.filter(|_| is_line),
-            has_time: is_line && parsed.time.is_some(),
-            has_call: line_shape::is_documented_tool_line(line),
-            is_continuation: line
-                .first()
-                .is_none_or(|first| first.is_ascii_whitespace() || !first.is_ascii()),
-        }
-    }
-
-    fn of_document(text: &[u8]) -> Signs {
-        let mut signs = Signs::default();
-        let mut has_message = false;
-        json::members(text, |member| {
-            match (&text[member.key.0..member.key.1], role(&text[member.key.0..member.key.1])) {
-                (b"jsonrpc", _) | (_, Some(KeyRole::Tool)) => signs.has_call = true,
-                (_, Some(KeyRole::Time(_))) => signs.has_time = true,
-                (_, Some(KeyRole::Message(_) | KeyRole::Log)) => has_message = true,
-                _ => {}
-            }
-        });
-        signs.level = level_of_document(text).filter(|_| has_message || signs.has_time);
-        signs.has_time &= has_message || signs.level.is_some();
-        signs
-    }
-
-    fn score(self) -> usize {
-        2 * usize::from(self.level.is_some() || self.has_call) + usize::from(self.has_time)
-    }
-}
-
-fn level_of_document(text: &[u8]) -> Option<Level> {
-    let of_field = |name: &str| {
-        level_word(&find_field(text, name)?.to_text(text), name.as_bytes(), text, LevelScale::default())
-    };
-    own_level(text).map(|(level, _)| level).or_else(|| ["level", "log.level"].into_iter().find_map(of_field))
-}
-
-/// Whether a JSON record has a member that is about a tool. It then reports a call itself, whatever texts it quotes.
-pub(super) fn names_tool(record: &[u8]) -> bool {
-    let mut is_found = false;
-    json::members(record, |member| {
-        let key = &record[member.key.0..member.key.1];
-        // A `toolchain` or a `toolkit` is none.
-        let ends_word =
-            |rest: &[u8]| !rest.first().is_some_and(u8::is_ascii_lowercase) || matches!(rest, b"s" | b"name");
-        is_found |= key
-            .windows(4)
-            .enumerate()
-            .any(|(at, part)| part.eq_ignore_ascii_case(b"tool") && ends_word(&key[at + 4..]));
-    });
-    is_found
-}
 
 /// A record of the sample.
 struct SampledRecord<'a> {
@@ -220,12 +108,12 @@ impl Evidence {
     }
 }
 
-impl EnvelopeLayout {
+impl SampledForm {
     /// Returns `None` for an ordinary log.
-    pub(super) fn infer(sample: &[&[u8]], named: &EnvelopeFields) -> Option<EnvelopeLayout> {
-        let mut layout = EnvelopeLayout::infer_outermost(sample, named)?;
-        layout.add_inner(sample, MAX_ENVELOPES - 1);
-        Some(layout)
+    pub fn infer(sample: &[&[u8]], named: &EnvelopeFields) -> Option<SampledForm> {
+        let mut form = SampledForm::infer_outermost(sample, named)?;
+        form.add_inner(sample, MAX_ENVELOPES - 1);
+        Some(form)
     }
 
     /// Looks for up to `depth` further envelopes in the lines.
@@ -234,9 +122,11 @@ impl EnvelopeLayout {
             return;
         }
         let lines =
-            Vec::from_iter(sample.iter().filter_map(|record| Some(self.find_line(record)?.to_text(record))));
+            Vec::from_iter(sample.iter().filter_map(|record| {
+                Some(self.line_of(&String::from_utf8_lossy(record))?.as_bytes().to_vec())
+            }));
         let lines = Vec::from_iter(lines.iter().map(Vec::as_slice));
-        let Some(mut inner) = EnvelopeLayout::infer_outermost(&lines, &EnvelopeFields::default()) else {
+        let Some(mut inner) = SampledForm::infer_outermost(&lines, &EnvelopeFields::default()) else {
             return;
         };
 
@@ -245,7 +135,7 @@ impl EnvelopeLayout {
         self.inner = Some(Box::new(inner));
     }
 
-    fn infer_outermost(sample: &[&[u8]], named: &EnvelopeFields) -> Option<EnvelopeLayout> {
+    fn infer_outermost(sample: &[&[u8]], named: &EnvelopeFields) -> Option<SampledForm> {
         let records = to_records(sample);
         let is_automatic = *named == EnvelopeFields::default();
         if records.is_empty()
@@ -255,15 +145,18 @@ impl EnvelopeLayout {
             return None;
         }
 
-        let listed = ListedRecords::like(records[0].text);
+        let listed = find_listed(&records);
         let (mut lines, evidence) = match &named.line {
             Some(name) => (vec![LinePlace::Field(name.clone())], evidence_of_field(&records, name)),
+            None if listed.is_some_and(|form| form.text.is_some()) => {
+                (vec![LinePlace::AfterHeader], Evidence::default())
+            }
             None if names_servers(sample, |line| Signs::of(line).has_time) => {
                 (vec![LinePlace::AfterService], Evidence::default())
             }
             None => find_line_fields(&records)
                 .or_else(|| find_text_field(&records))
-                .or_else(|| find_listed_line(&records, listed.as_ref()?))
+                .or_else(|| find_listed_line(&records, listed?))
                 .or_else(|| find_prefix(&records))
                 .unwrap_or_default(),
         };
@@ -272,7 +165,8 @@ impl EnvelopeLayout {
         let level = named.level.clone().or_else(|| find_level(&records).filter(|_| is_log || time.is_some()));
         let has =
             |name: &str| !lines.is_empty() && is_most(&records, |record| record.fields.contains_key(name));
-        let OriginFields { server, container, stream } = OriginFields::find(listed.as_ref(), has);
+        let [server, container, stream] = [Part::Server, Part::Container, Part::Stream]
+            .map(|part| find_path(listed.unwrap_or(&CATALOG.unlisted), part, has));
         let server = named.server.clone().or(server);
 
         let description = describe(&lines, [("time", &time), ("level", &level), ("server", &server)])?;
@@ -280,13 +174,15 @@ impl EnvelopeLayout {
             lines.push(LinePlace::Whole);
         }
         let to_prefix = |record: &SampledRecord<'_>| {
-            let line = lines[0].find(record.text).filter(|line| !line.is_blank(record.text))?;
+            let line = lines[0].find_rest(record.text).filter(|line| !line.is_blank(record.text))?;
             Some(prefix_shape(record.text, &line).collect())
         };
         let has_prefix = matches!(lines[0], LinePlace::Rest { .. });
         let prefixes = records.iter().filter(|_| has_prefix).filter_map(to_prefix).collect();
-        Some(EnvelopeLayout {
-            writer: find_writer_fields(&records, &lines),
+        let mut writer = find_writer_fields(&records, &lines);
+        writer.extend(stream.clone().filter(|stream| !writer.contains(stream)));
+        Some(SampledForm {
+            writer,
             inner: None,
             lines,
             named: named.clone(),
@@ -295,60 +191,13 @@ impl EnvelopeLayout {
             server,
             container,
             stream,
-            is_listed: listed.is_some() && named.server.is_none(),
+            listed: listed.map(|form| form.key().to_owned()),
+            resolved: OnceLock::new(),
             stream_levels: evidence.stream_levels(),
             prefixes,
             description,
         })
     }
-
-    /// The field with the time, if the records are otherwise those of an ordinary log.
-    pub(super) fn lone_time_field(&self) -> Option<&str> {
-        self.time
-            .as_deref()
-            .filter(|_| self.lines == [LinePlace::Whole] && self.level.is_none() && self.server.is_none())
-    }
-
-    /// Whether each line follows the name of its server.
-    pub(super) fn has_service_prefix(&self) -> bool {
-        self.lines == [LinePlace::AfterService]
-    }
-
-    pub(super) fn find_line(&self, record: &[u8]) -> Option<FoundLine> {
-        let line = self.lines.iter().find_map(|place| place.find(record))?;
-        if self.prefixes.is_empty() {
-            return Some(line);
-        }
-
-        // Any text can be cut after some words. A line without the prefix must stay whole, or it may seem blank.
-        let is_known =
-            || self.prefixes.iter().any(|known| prefix_shape(record, &line).eq(known.iter().copied()));
-        let has_prefix = match line.is_blank(record) {
-            true => is_known(),
-            false => {
-                self.prefixes.len() > 1 || is_known() || Signs::of(&record[line.range.clone()]).score() > 0
-            }
-        };
-        has_prefix.then_some(line)
-    }
-
-    /// Whether an envelope's level is a warning or worse, and not only the name of its stream.
-    pub(super) fn is_serious(&self, level: Level) -> bool {
-        level >= Level::Warn && !self.stream_levels.contains(&level)
-    }
-
-    /// The level of a record. Its line's outranks the envelope's, but hides no serious one.
-    pub(super) fn level_of(&self, envelope: Option<Level>, line: Option<Level>) -> Option<Level> {
-        match envelope {
-            Some(level) if self.is_serious(level) => line.max(envelope),
-            _ => line.or(envelope.filter(|level| *level < Level::Warn)),
-        }
-    }
-}
-
-/// The text before a line, without digits and final blanks.
-fn prefix_shape(record: &[u8], line: &FoundLine) -> impl Iterator<Item = u8> {
-    record[..line.range.start].trim_ascii_end().iter().copied().filter(|byte| !byte.is_ascii_digit())
 }
 
 /// The fields that have the line, the time and the level in a sample of JSON records, even if their names are usual.
@@ -360,7 +209,9 @@ pub fn find_fields(sample: &[&[u8]]) -> EnvelopeFields {
             .next()?
         {
             LinePlace::Field(name) => Some(name),
-            LinePlace::Rest { .. } | LinePlace::AfterService | LinePlace::Whole => None,
+            LinePlace::Rest { .. } | LinePlace::AfterService | LinePlace::AfterHeader | LinePlace::Whole => {
+                None
+            }
         });
     let time = names(&records).into_iter().find(|name| has_times(&records, name));
     let level = names(&records).into_iter().find(|name| has_levels(&records, name));
@@ -496,14 +347,37 @@ fn find_line_fields(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Ev
         .then(|| (chosen.into_iter().map(LinePlace::Field).collect(), evidence))
 }
 
+/// The catalog's form that the records have, if that has a record on each line.
+fn find_listed(records: &[SampledRecord<'_>]) -> Option<&'static Form> {
+    let mut forms = CATALOG.exports.iter().filter(|form| form.has_record_per_line());
+    if let Some(fields) = Fields::parse(&String::from_utf8_lossy(records[0].text)) {
+        return forms.find(|form| form.text.is_none() && form.fits(&fields));
+    }
+
+    let lines = Vec::from_iter(records.iter().map(|record| String::from_utf8_lossy(record.text)));
+    let head = lines.join("\n");
+    forms.find(|form| {
+        // `fits` overlooks colours, but a header that has them cannot be cut off.
+        form.text.as_ref().is_some_and(|pattern| {
+            text_header::fits(&head, pattern.get(), form)
+                && lines.iter().any(|line| pattern.get().is_match(line))
+        })
+    })
+}
+
+/// The first path at which a form may have a part, and that passes a test.
+fn find_path(form: &Form, part: Part, has: impl Fn(&str) -> bool) -> Option<String> {
+    form.layout.names(part).find_map(|name| {
+        let inside = form.layout.inside.iter().map(|object| format!("{object}.{name}"));
+        std::iter::once(name.to_owned()).chain(inside).find(|path| has(path))
+    })
+}
+
 /// The field in which the catalog expects the line, for lines that show no sign of a log.
-fn find_listed_line(
-    records: &[SampledRecord<'_>],
-    listed: &ListedRecords,
-) -> Option<(Vec<LinePlace>, Evidence)> {
+fn find_listed_line(records: &[SampledRecord<'_>], listed: &Form) -> Option<(Vec<LinePlace>, Evidence)> {
     let is_text =
         |name: &str| is_most(records, |record| record.fields.get(name).is_some_and(|found| found.is_escaped));
-    let name = listed.line_field(is_text)?;
+    let name = find_path(listed, Part::Line, is_text)?;
     let evidence = evidence_of_field(records, &name);
     Some((vec![LinePlace::Field(name)], evidence))
 }
@@ -576,8 +450,9 @@ fn find_prefix(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Evidenc
 
     let mut best: Option<((usize, Reverse<usize>), LinePlace, Evidence)> = None;
     for place in prefix_places().filter(|place| !records.iter().any(|record| cuts_time(record.text, place))) {
-        let has_prefix =
-            |record: &&SampledRecord<'_>| !record.text.starts_with(b" ") && place.find(record.text).is_some();
+        let has_prefix = |record: &&SampledRecord<'_>| {
+            !record.text.starts_with(b" ") && place.find_rest(record.text).is_some()
+        };
         let is_constant = !has_headers && is_constant_prefix(records, &place);
         if !is_constant
             && (has_own_format || 20 * records.iter().filter(has_prefix).count() < 19 * records.len())
@@ -586,7 +461,7 @@ fn find_prefix(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Evidenc
         }
 
         let evidence =
-            Evidence::collect(records, |record| Some(place.find(record.text)?.to_text(record.text)));
+            Evidence::collect(records, |record| Some(place.find_rest(record.text)?.to_text(record.text)));
         // After a whole header, a call is the message and no further line.
         let gains = if has_headers { evidence.level_gains } else { evidence.gains };
         let is_clear = evidence.exceeds(4, records.len()) && gains >= 2 && 10 * gains >= evidence.lines;
@@ -595,7 +470,7 @@ fn find_prefix(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Evidenc
         // Without its indentation, a continuation may look like a line.
         let is_aligned = matches!(place, LinePlace::Rest { padding: Padding::Aligned, .. });
         let length =
-            records.iter().find_map(|record| place.find(record.text)).map_or(0, |line| line.range.start);
+            records.iter().find_map(|record| place.find_rest(record.text)).map_or(0, |line| line.range.start);
         let rank =
             ((2 * evidence.score + evidence.continuations) >> usize::from(is_aligned), Reverse(length));
         if (is_clear || is_constant && hides_log) && best.as_ref().is_none_or(|(best, ..)| rank > *best) {
@@ -607,7 +482,7 @@ fn find_prefix(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Evidenc
 
 /// Whether a place is between the date and the time of day.
 fn cuts_time(record: &[u8], place: &LinePlace) -> bool {
-    let Some(start) = place.find(record).map(|line| line.range.start) else { return false };
+    let Some(start) = place.find_rest(record).map(|line| line.range.start) else { return false };
     let date = start.checked_sub("2026-01-27 ".len());
     date.and_then(|date| timestamp::parse_time_prefix(&record[date..]))
         .is_some_and(|(_, length)| length > "2026-01-27 ".len())
@@ -625,14 +500,15 @@ fn prefix_places() -> impl Iterator<Item = LinePlace> {
 /// Whether all lines have the same text before a place, apart from digits, and that is a name and no part of a header.
 fn is_constant_prefix(records: &[SampledRecord<'_>], place: &LinePlace) -> bool {
     let prefix_of = |record: &SampledRecord<'_>| {
-        Some(Vec::from_iter(prefix_shape(record.text, &place.find(record.text)?)))
+        Some(Vec::from_iter(prefix_shape(record.text, &place.find_rest(record.text)?)))
     };
     let Some(first) = prefix_of(&records[0]).filter(|_| records.len() >= MIN_CONSTANT_SAMPLE) else {
         return false;
     };
     let words = Vec::from_iter(first.split(|byte| !byte.is_ascii_alphabetic()).filter(|word| word.len() > 1));
-    let has_text =
-        |record: &&SampledRecord<'_>| place.find(record.text).is_some_and(|line| !line.is_blank(record.text));
+    let has_text = |record: &&SampledRecord<'_>| {
+        place.find_rest(record.text).is_some_and(|line| !line.is_blank(record.text))
+    };
     !words.is_empty()
         && 2 * records.iter().filter(has_text).count() > records.len()
         && words.iter().all(|word| Level::parse(word).is_none())
@@ -687,6 +563,22 @@ fn has_levels(records: &[SampledRecord<'_>], name: &str) -> bool {
     (has_fitting_name || is_ordinary) && is_most(records, |record| level_of(record).is_some())
 }
 
+/// Whether a JSON record has a member that is about a tool. It then reports a call itself, whatever texts it quotes.
+pub(crate) fn names_tool(record: &[u8]) -> bool {
+    let mut is_found = false;
+    json::members(record, |member| {
+        let key = &record[member.key.0..member.key.1];
+        // A `toolchain` or a `toolkit` is none.
+        let ends_word =
+            |rest: &[u8]| !rest.first().is_some_and(u8::is_ascii_lowercase) || matches!(rest, b"s" | b"name");
+        is_found |= key
+            .windows(4)
+            .enumerate()
+            .any(|(at, part)| part.eq_ignore_ascii_case(b"tool") && ends_word(&key[at + 4..]));
+    });
+    is_found
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -700,7 +592,7 @@ mod tests {
         };
         let records = Vec::from_iter((0..12).map(record));
         let sample = Vec::from_iter(records.iter().map(String::as_bytes));
-        EnvelopeLayout::infer(&sample, &EnvelopeFields::default()).map(|layout| layout.description)
+        SampledForm::infer(&sample, &EnvelopeFields::default()).map(|layout| layout.description)
     }
 
     #[test]
@@ -740,6 +632,6 @@ mod tests {
         };
         let records = Vec::from_iter((0..20).map(record));
         let sample = Vec::from_iter(records.iter().map(String::as_bytes));
-        assert_eq!(EnvelopeLayout::infer(&sample, &EnvelopeFields::default()), None);
+        assert!(SampledForm::infer(&sample, &EnvelopeFields::default()).is_none());
     }
 }

@@ -1,11 +1,12 @@
 //! The places at which a record can have a line: a JSON member, a logfmt value, or the rest after a prefix.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use super::service_prefix::ServicePrefix;
+use super::fields::{Fields, Value};
 use crate::event::escape::unescape_into;
 use crate::event::json::{self, JsonMember, JsonType};
 use crate::grammar::formats::{FieldValue, ParsedLine, logfmt};
@@ -15,20 +16,22 @@ const MAX_DEPTH: usize = 6;
 
 /// Where each record has its line.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum LinePlace {
+pub(crate) enum LinePlace {
     /// The member or the logfmt value of this name. Dots lead into objects.
     Field(String),
     /// The text after this many separators. A run of spaces is one separator.
     Rest { separator: u8, count: usize, padding: Padding },
     /// The text after Skaffold's `[container]` or `[pod container]`.
     AfterService,
+    /// The text after the header of a form in the catalog.
+    AfterHeader,
     /// The record is its own line.
     Whole,
 }
 
 /// The spaces between a prefix and its line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Padding {
+pub(crate) enum Padding {
     /// At most one. Further ones indent the line.
     One,
     /// Any number, which align the lines.
@@ -36,55 +39,45 @@ pub(super) enum Padding {
 }
 
 /// A line within its record.
-pub(super) struct FoundLine {
+pub(crate) struct FoundLine {
     pub range: Range<usize>,
     /// Whether it is the inside of a JSON string.
     pub is_escaped: bool,
 }
 
 impl FoundLine {
-    pub(super) fn to_text(&self, record: &[u8]) -> Vec<u8> {
+    pub fn to_text(&self, record: &[u8]) -> Vec<u8> {
         let stored = &record[self.range.clone()];
         if !self.is_escaped {
             return stored.to_vec();
         }
-        let mut text = Vec::new();
+        let mut text = Vec::with_capacity(stored.len() + 32);
         unescape_into(stored, &mut text);
         text
     }
 
-    pub(super) fn is_blank(&self, record: &[u8]) -> bool {
-        record[self.range.clone()].trim_ascii().is_empty()
+    fn to_value<'a>(&self, record: &'a str) -> Value<'a> {
+        let stored = record.get(self.range.clone()).unwrap_or_default();
+        if !self.is_escaped || memchr::memchr(b'\\', stored.as_bytes()).is_none() {
+            return Value::text(stored);
+        }
+        let text = String::from_utf8(self.to_text(record.as_bytes()));
+        Value::String(Cow::Owned(
+            text.unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned()),
+        ))
     }
 
-    /// Removes the line end that a shipper has kept.
-    fn without_line_end(mut self, record: &[u8]) -> FoundLine {
-        for end in [br"\n", br"\r"].into_iter().filter(|_| self.is_escaped) {
-            let Some(rest) = record[self.range.clone()].strip_suffix(end) else { continue };
-            if rest.iter().rev().take_while(|byte| **byte == b'\\').count() % 2 == 0 {
-                self.range.end -= end.len();
-            }
-        }
-        self
+    pub(crate) fn is_blank(&self, record: &[u8]) -> bool {
+        record[self.range.clone()].trim_ascii().is_empty()
     }
 }
 
 impl LinePlace {
-    /// Returns `None` if the record has nothing there.
-    pub(super) fn find(&self, record: &[u8]) -> Option<FoundLine> {
-        match self {
-            LinePlace::Field(name) => Some(find_field(record, name)?.without_line_end(record)),
-            LinePlace::Rest { separator, count, padding } => {
-                let start = start_of_rest(record, *separator, *count, *padding)?;
-                Some(FoundLine { range: start..record.len(), is_escaped: false })
-            }
-            LinePlace::AfterService => {
-                Some(FoundLine { range: ServicePrefix::parse(record)?.len..record.len(), is_escaped: false })
-            }
-            LinePlace::Whole => {
-                is_structured(record).then_some(FoundLine { range: 0..record.len(), is_escaped: false })
-            }
-        }
+    /// The text after the prefix, for [`LinePlace::Rest`].
+    pub(crate) fn find_rest(&self, record: &[u8]) -> Option<FoundLine> {
+        let LinePlace::Rest { separator, count, padding } = *self else { return None };
+        let start = start_of_rest(record, separator, count, padding)?;
+        Some(FoundLine { range: start..record.len(), is_escaped: false })
     }
 }
 
@@ -97,12 +90,14 @@ impl fmt::Display for LinePlace {
                 write!(f, "after separator {count} ({:?})", char::from(*separator))
             }
             LinePlace::AfterService => f.write_str("after its server's name in brackets"),
+            LinePlace::AfterHeader => f.write_str("after its header"),
             LinePlace::Whole => f.write_str("is the record"),
         }
     }
 }
 
-fn is_structured(record: &[u8]) -> bool {
+/// Whether a record is JSON or logfmt.
+pub(crate) fn is_structured(record: &[u8]) -> bool {
     json::is_object(record) || logfmt::parse_line(record, true, &mut ParsedLine::default())
 }
 
@@ -125,29 +120,77 @@ fn start_of_rest(record: &[u8], separator: u8, count: usize, padding: Padding) -
     })
 }
 
-/// The text, number or object that a record has under a name.
-pub(super) fn find_field(record: &[u8], name: &str) -> Option<FoundLine> {
-    if !record.starts_with(b"{") {
-        return pairs(record).into_iter().find(|(key, _)| key == name).map(|(_, value)| value);
+/// The text before a line, without digits and final blanks.
+pub(crate) fn prefix_shape(record: &[u8], line: &FoundLine) -> impl Iterator<Item = u8> {
+    record[..line.range.start].trim_ascii_end().iter().copied().filter(|byte| !byte.is_ascii_digit())
+}
+
+/// The texts that a JSON or logfmt record has under these names. An object or a number is its own text.
+pub(crate) fn select<'a>(record: &'a str, names: &'a [impl AsRef<str>]) -> Fields<'a> {
+    let mut selected = Fields::default();
+    if names.is_empty() {
+        return selected;
     }
-    to_found(find_member(record, 0, name.as_bytes())?)
+
+    if !record.starts_with('{') {
+        for (key, found) in pairs(record.as_bytes()).into_iter().rev() {
+            if let Some(name) = names.iter().find(|name| name.as_ref() == key) {
+                selected.insert(name.as_ref(), found.to_value(record));
+            }
+        }
+        return selected;
+    }
+
+    // Two records on one line are left to `parse`.
+    let end = select_members(record, 0, b"", names, &mut selected);
+    if end.is_some_and(|end| record[end..].trim_ascii().is_empty()) { selected } else { Fields::default() }
 }
 
-/// The text of a field, unless it is blank.
-pub(super) fn text_of(record: &[u8], name: &str) -> Option<String> {
-    let text = find_field(record, name)?.to_text(record);
-    Some(String::from_utf8_lossy(text.trim_ascii()).into_owned()).filter(|text| !text.is_empty())
+/// Searches the object at `start`, whose path with a final dot is `parent`, and returns its length. A key may have dots itself, and then
+/// outranks the same path through objects.
+fn select_members<'a>(
+    record: &'a str,
+    start: usize,
+    parent: &[u8],
+    names: &'a [impl AsRef<str>],
+    selected: &mut Fields<'a>,
+) -> Option<usize> {
+    json::members(&record.as_bytes()[start..], |member| {
+        let member = shifted(member, start);
+        let key = &record.as_bytes()[member.key.0..member.key.1];
+        let end = parent.len() + key.len();
+
+        let mut below = None;
+        for name in names.iter().map(AsRef::as_ref) {
+            let path = name.as_bytes();
+            let ends_here = path.len() == end || path.get(end) == Some(&b'.');
+            if !ends_here || path[parent.len()..end] != *key || !path.starts_with(parent) {
+                continue;
+            }
+            if path.len() > end {
+                below = Some(&path[..=end]);
+            } else if let Some(found) = to_found(member)
+                && (parent.is_empty() || selected.member(name).is_none())
+            {
+                selected.insert(name, found.to_value(record));
+            }
+        }
+
+        if let Some(path) = below
+            && member.kind == JsonType::Object
+        {
+            select_members(record, member.value.0, path, names, selected);
+        }
+    })
 }
 
-/// A hash of the values that a record has under these names.
-pub(super) fn hash_of(record: &[u8], names: &[String]) -> u64 {
-    let hash = |sum, value: &[u8]| xxhash_rust::xxh3::xxh3_64_with_seed(value, sum);
-    let values = names.iter().filter_map(|name| find_field(record, name));
-    values.fold(0, |sum, found| hash(sum, &record[found.range]))
+/// The text of one field.
+pub(crate) fn text_of(record: &[u8], name: &str) -> Option<String> {
+    Some(select(&String::from_utf8_lossy(record), &[name]).member(name)?.as_str()?.to_owned())
 }
 
 /// All fields of a record, also the nested ones, with their dotted names.
-pub(super) fn fields(record: &[u8]) -> Vec<(String, FoundLine)> {
+pub(crate) fn fields(record: &[u8]) -> Vec<(String, FoundLine)> {
     if !record.starts_with(b"{") {
         return pairs(record);
     }
@@ -169,23 +212,6 @@ fn add_members(record: &[u8], object: Range<usize>, parent: &str, all: &mut Vec<
     });
 }
 
-/// The member of the object at `start`. A key may have dots itself.
-fn find_member(record: &[u8], start: usize, name: &[u8]) -> Option<JsonMember> {
-    let mut found = None;
-    let end = json::members(&record[start..], |member| {
-        let member = shifted(member, start);
-        match name.strip_prefix(&record[member.key.0..member.key.1]) {
-            Some([]) => found = Some(member),
-            Some([b'.', rest @ ..]) if member.kind == JsonType::Object && found.is_none() => {
-                found = find_member(record, member.value.0, rest);
-            }
-            _ => {}
-        }
-    })?;
-    // Two records on one line are left to `parse`.
-    found.filter(|_| start > 0 || record[end..].trim_ascii().is_empty())
-}
-
 fn shifted(member: JsonMember, by: usize) -> JsonMember {
     let shift = |(start, end): (usize, usize)| (start + by, end + by);
     JsonMember { key: shift(member.key), value: shift(member.value), kind: member.kind }
@@ -201,7 +227,7 @@ fn to_found(member: JsonMember) -> Option<FoundLine> {
 }
 
 /// The names and the stored values of a logfmt line.
-pub(in super::super) fn pairs_of(record: &[u8]) -> impl Iterator<Item = (Vec<u8>, &[u8])> {
+pub(crate) fn pairs_of(record: &[u8]) -> impl Iterator<Item = (Vec<u8>, &[u8])> {
     pairs(record).into_iter().map(|(name, found)| (name.into_bytes(), &record[found.range]))
 }
 
@@ -230,34 +256,17 @@ fn pairs(record: &[u8]) -> Vec<(String, FoundLine)> {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_line_keeps_its_indentation_and_loses_its_line_end() {
-        let field = |name: &str| LinePlace::Field(name.to_owned());
-        let rest = |separator, count| LinePlace::Rest { separator, count, padding: Padding::One };
-        for (place, record, line) in [
-            (field("a.b.c"), r#"{"a":{"x":1},"a.b":{"c":"  at f()\r\n"}}"#, Some("  at f()")),
-            (field("a"), r#"{"a":"C:\\n"}"#, Some(r"C:\n")),
-            (field("a"), r#"{"a":"x"}{"a":"y"}"#, None),
-            (field("text"), r#"host=h text="say \"a\"""#, Some(r#"say "a""#)),
-            (rest(b' ', 2), "web-1   h   at f()", Some("  at f()")),
-            (rest(b' ', 2), "web-1 h", Some("")),
-            (rest(b'|', 1), "web-1 |   at f()", Some("  at f()")),
-            (rest(b'|', 2), "web-1 | a", None),
-        ] {
-            let found = place.find(record.as_bytes()).map(|found| found.to_text(record.as_bytes()));
-            assert_eq!(found.as_deref(), line.map(str::as_bytes), "{record}");
-        }
-    }
-
     proptest::proptest! {
         #![proptest_config(crate::lexer::seeded())]
 
         #[test]
         fn every_place_is_within_its_record(record in r#"([{}":, =|a.\\n]|"a":){0,16}"#, count in 1..4usize) {
             let rests = b" |".map(|separator| LinePlace::Rest { separator, count, padding: Padding::One });
-            let names = fields(record.as_bytes()).into_iter().map(|(name, _)| LinePlace::Field(name));
-            for found in names.chain(rests).filter_map(|place| place.find(record.as_bytes())) {
-                assert!(record.as_bytes().get(found.range).is_some());
+            for (name, _) in fields(record.as_bytes()) {
+            assert!(text_of(record.as_bytes(), &name).is_some(), "{name}");
+        }
+        for found in rests.iter().filter_map(|place| place.find_rest(record.as_bytes())) {
+            assert!(record.as_bytes().get(found.range).is_some());
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::event::{Level, Origin, template_of};
+use crate::event::Level;
 use crate::grammar::line_shape::is_call_frame;
 use crate::input::decode::owner_of_pod;
 
@@ -23,8 +23,8 @@ const MAX_LEN: usize = 253 + 1 + 63;
 
 /// A parsed prefix.
 pub(super) struct ServicePrefix<'a> {
-    pod: Option<&'a str>,
-    container: &'a str,
+    pub pod: Option<&'a str>,
+    pub container: &'a str,
     /// Its length, with the blank after it.
     pub len: usize,
 }
@@ -40,17 +40,6 @@ impl ServicePrefix<'_> {
         let is_prefix =
             matches!(rest.get(close + 1), None | Some(b' ')) && is_name(container) && pod.is_none_or(is_name);
         is_prefix.then_some(ServicePrefix { pod, container, len: record.len().min(close + "[] ".len()) })
-    }
-
-    /// The origin that the prefixes of kubectl and stern give the same container.
-    pub(super) fn to_origin(&self) -> Origin {
-        let name = self.pod.map_or(self.container, owner_of_pod);
-        Origin {
-            deployment: Some(name.to_owned()),
-            template: template_of(name).map(str::to_owned),
-            container: self.pod.map(|pod| format!("{pod}/{}", self.container)),
-            ..Origin::default()
-        }
     }
 }
 

@@ -13,7 +13,7 @@ use crate::lexer::short_text::{find_backslash, leading_string_bytes};
 
 /// A JSON value.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) enum Value<'a> {
+pub(crate) enum Value<'a> {
     #[default]
     Null,
     Bool(bool),
@@ -27,7 +27,7 @@ type Member<'a> = (Cow<'a, str>, Value<'a>);
 
 /// The members of an object.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Fields<'a> {
+pub(crate) struct Fields<'a> {
     members: Vec<Member<'a>>,
     /// Has those of every key, so that most of the catalog's names need no search.
     initials: Initials,
@@ -35,7 +35,7 @@ pub(super) struct Fields<'a> {
 
 /// A set of hashes of the first letters of names. A name and the key that it starts with have the same one.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Initials(u128);
+pub(crate) struct Initials(u128);
 
 impl Initials {
     #[inline]
@@ -140,7 +140,7 @@ fn write_string(text: &str, out: &mut Vec<u8>) {
 }
 
 /// Appends an object with these members, in their order.
-pub(super) fn write_object<'m>(members: impl Iterator<Item = (&'m str, &'m Value<'m>)>, out: &mut Vec<u8>) {
+pub(crate) fn write_object<'m>(members: impl Iterator<Item = (&'m str, &'m Value<'m>)>, out: &mut Vec<u8>) {
     out.push(b'{');
     for (at, (key, value)) in members.enumerate() {
         if at > 0 {
@@ -302,7 +302,7 @@ fn compare(a: &str, b: &str) -> std::cmp::Ordering {
 }
 
 /// Whether a name is this key, or a path that starts with it, in the same case.
-pub(super) fn starts_with_key(name: &str, key: &str) -> bool {
+pub(crate) fn starts_with_key(name: &str, key: &str) -> bool {
     name.starts_with(key) && after_key(name, key).is_some()
 }
 

@@ -1,8 +1,14 @@
-//! Takes apart the records in which Fluent Bit and Fluentd relay a line.
+//! Frames a MessagePack record for the [unwrapper](crate::input::envelope), and renders the members that it leaves.
+
+use std::borrow::Cow;
 
 use super::msgpack::{Reader, Token};
-use crate::event::field::aliases_of;
-use crate::event::{Field, Nanos, Origin, OutputStream, json};
+use crate::event::{Nanos, Origin, OutputStream, json};
+use crate::input::envelope::catalog::CATALOG;
+use crate::input::envelope::fields::Value;
+use crate::input::envelope::layout::{EnvelopeLayout, Part};
+use crate::input::envelope::parts::Parts;
+use crate::input::envelope::unwrapper::{Unwrapped, Unwrapper};
 use crate::lexer::timestamp::parse_rfc3339;
 use crate::sources::container_files::pod_origin;
 
@@ -75,36 +81,47 @@ impl<'a> Record<'a> {
 
     /// The line, unless the record is an application's own event.
     pub fn line(&self) -> Option<RelayedLine<'a>> {
-        let stream = match self.text(b"stream") {
-            Some(b"stdout") => OutputStream::Stdout,
-            Some(b"stderr") => OutputStream::Stderr,
-            _ => OutputStream::None,
-        };
-        let has = |name: &str| self.get(name.as_bytes()).is_some();
-        let has_level = || aliases_of(Field::LEVEL).iter().any(|key| has(key));
-        // Fluent Bit's parser `cri` and Fluentd's `tail` put the line in `message`.
-        let is_tailed = || (stream != OutputStream::None || has("tailed_path")) && !has_level();
-        let key: &[u8] = if !has("log") && (has("logtag") || is_tailed()) { b"message" } else { b"log" };
-        let text = self.text(key)?;
-        let is_event =
-            || text.trim_ascii().is_empty() || has_level() || has("msg") || has("log") && has("message");
-        if stream == OutputStream::None && is_event() {
+        let forms =
+            CATALOG.relayed.iter().filter(|form| form.has_fields(|name| self.get(name.as_bytes()).is_some()));
+        let (_, mut parts) = forms
+            .map(|form| (form, self.frame(&form.layout)))
+            .find(|(form, parts)| form.has_mark(&parts.fields))?;
+        let (time_key, time) =
+            parts.find(Part::Time, |value| parse_rfc3339(value.as_str()?.as_bytes())).unzip();
+        let Unwrapped { line, stream, .. } = Unwrapper::default().unwrap(&mut parts);
+        if line?.trim_ascii().is_empty() && stream == OutputStream::None {
             return None;
         }
-        let time = self.text(b"time").and_then(parse_rfc3339);
+
+        // The engine may split a line inside a character, so a part must keep its bytes.
+        let key = parts.layout.names(Part::Line).next()?.as_bytes();
+        let text = self.text(key)?;
+        let envelope = self.to_envelope(text, |name| match name {
+            b"stream" | b"logtag" | b"_p" => stream != OutputStream::None,
+            _ => name == key || Some(name) == time_key.map(str::as_bytes),
+        })?;
+        let is_partial = self.text(b"logtag").or_else(|| self.text(b"_p")) == Some(b"P");
+        Some(RelayedLine { text, stream, time, is_partial, envelope })
+    }
+
+    /// The texts that a layout names.
+    fn frame(&self, layout: &'static EnvelopeLayout) -> Parts<'a, 'static> {
+        let texts = layout
+            .own_names()
+            .filter_map(|name| Some((name, Value::String(to_text(self.text(name.as_bytes())?)))));
+        Parts::open(texts.collect(), layout)
+    }
+
+    /// See [`RelayedLine::envelope`].
+    fn to_envelope(&self, text: &[u8], is_used: impl Fn(&[u8]) -> bool) -> Option<String> {
         // `Merge_Log` copies the members of a JSON line, which `parse` finds anyway.
         let mut merged = Vec::new();
         let is_json = json::members(text, |member| merged.push(member)).is_some();
-        let mut envelope = Vec::new();
+        let mut envelope = Vec::with_capacity(512);
         for (name, mut value) in self.0.iter().copied() {
-            let is_used = match name {
-                b"stream" | b"logtag" | b"_p" => stream != OutputStream::None,
-                b"time" => time.is_some(),
-                _ => name == key,
-            };
             let start = envelope.len();
-            crate::text::ndjson::write_key(&String::from_utf8_lossy(name), &mut envelope);
-            if is_used {
+            crate::text::ndjson::write_key(&to_text(name), &mut envelope);
+            if is_used(name) {
                 envelope.extend_from_slice(b"null");
                 continue;
             }
@@ -122,10 +139,12 @@ impl<'a> Record<'a> {
             *comma = b'{';
             envelope.push(b'}');
         }
-        let envelope = String::from_utf8(envelope).ok().filter(|json| json.len() <= MAX_ENVELOPE_BYTES)?;
-        let is_partial = self.text(b"logtag").or_else(|| self.text(b"_p")) == Some(b"P");
-        Some(RelayedLine { text, stream, time, is_partial, envelope })
+        String::from_utf8(envelope).ok().filter(|json| json.len() <= MAX_ENVELOPE_BYTES)
     }
+}
+
+fn to_text(bytes: &[u8]) -> Cow<'_, str> {
+    str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed)
 }
 
 /// Whether two values differ at most in their spaces, escapes and notation of numbers.

@@ -1,4 +1,5 @@
-# The exports of log services. `layouts.rs` explains the keys. The first layout that fits a file reads it.
+# The forms in which log services and shippers store lines. `catalog.rs` and `layout.rs` explain the keys. The first form that fits
+# reads a file or a record.
 
 # Where a record has each part, most specific first. A layout's own names precede these.
 parts:
@@ -60,7 +61,16 @@ unlisted:
   name: a document
   incomplete: { has_more: &yes "true", hasMore: *yes, truncated: *yes, next_cursor: &text '^".+"', nextCursor: *text, next_token: *text, nextToken: *text, next_page_token: *text, nextPageToken: *text }
 
-layouts:
+# The records in which Fluent Bit and Fluentd relay a line to `forward`. Any other is an application's own event. They have only the
+# names that stand here.
+relayed:
+  - { name: a container's line, has: [log, stream], marks: &stream { stream: '^"std(?:out|err)"$' }, parts: &log { line: [log], time: [time], stream: [stream] } }
+  - { name: a file's line, has: [log], lacks: [message, msg], lacks_level: true, parts: *log }
+  - { name: a line of the parser cri, has: [logtag], lacks: [log], marks: *stream, parts: &message { line: [message], time: [time], stream: [stream] } }
+  - { name: a container's line from Fluentd, has: [stream], lacks: [log], lacks_level: true, marks: *stream, parts: *message }
+  - { name: a file's line from Fluentd, has: [logtag|tailed_path], lacks: [log, msg], lacks_level: true, parts: *message }
+
+exports:
   # https://www.elastic.co/docs/api/doc/elasticsearch/operation/operation-search
   - name: Elasticsearch
     json: hits.hits

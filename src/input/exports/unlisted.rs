@@ -1,13 +1,15 @@
-//! Builds the layout of a table or a document that the catalog does not list, from a sample of its records.
+//! Builds the form of a table or a document that the catalog does not list, from a sample of its records.
 
 use std::borrow::Cow;
 
-use super::fields::{Fields, Value};
-use super::layouts::{CATALOG, Layout, Part};
-use super::parts::flatten;
 use super::pieces::Piece;
 use super::{Export, ExportOptions, is_own_record, tables};
 use crate::event::envelope::EnvelopeFields;
+use crate::input::envelope::catalog::{CATALOG, Form};
+use crate::input::envelope::fields::{Fields, Value};
+use crate::input::envelope::layout::Part;
+use crate::input::envelope::parts::Parts;
+use crate::input::envelope::sample::find_fields;
 use crate::lexer::json;
 use crate::lexer::json_nesting::{ByteRole, Nesting};
 use crate::lexer::timestamp::{parse_time, parse_time_prefix};
@@ -32,9 +34,8 @@ impl Sample {
         let mut sample = Sample { records: Vec::new(), others: 0 };
         drop(export.read(&mut head, &mut |piece| {
             match piece {
-                Piece::Record(mut fields) => {
-                    flatten(&mut fields, &export.layout);
-                    sample.records.push(fields.into_owned());
+                Piece::Record(fields) => {
+                    sample.records.push(Parts::open(fields, &export.form.layout).fields.into_owned())
                 }
                 Piece::Stray(_) | Piece::Damaged => sample.others += 1,
                 Piece::Summary(_) => {}
@@ -57,28 +58,28 @@ impl Sample {
             && 10 * self.records.iter().filter(|record| repeats_header(record)).count() <= self.records.len()
     }
 
-    fn has(&self, layout: &Layout, part: Part) -> bool {
-        self.records.iter().any(|record| layout.names(part).any(|name| record.get(name).is_some()))
+    fn has(&self, form: &Form, part: Part) -> bool {
+        self.records.iter().any(|record| form.layout.names(part).any(|name| record.get(name).is_some()))
     }
 
-    fn find_fields(&self, options: &ExportOptions) -> EnvelopeFields {
+    fn find_fields(&self) -> EnvelopeFields {
         let texts =
             Vec::from_iter(self.records.iter().map(|record| Value::Object(record.clone()).to_string()));
         let texts = Vec::from_iter(texts.iter().map(String::as_bytes));
-        options.find_fields.map(|find| find(&texts)).unwrap_or_default()
+        find_fields(&texts)
     }
 }
 
-/// Adds the user's names to a listed layout, and for each part that the records lack, the field that has its content.
+/// Adds the user's names to a listed form, and for each part that the records lack, the field that has its content.
 pub(super) fn complete(mut export: Export, head: &[u8], options: &ExportOptions) -> Export {
     let sample = Sample::take(&export, head);
     options
         .named
         .warn_of_missing("an export", |name| sample.records.iter().any(|record| record.get(name).is_some()));
-    let lacks = |part| !sample.has(&export.layout, part);
+    let lacks = |part| !sample.has(&export.form, part);
     let mut found = EnvelopeFields::default();
-    if lacks(Part::Line) || lacks(Part::Time) || lacks(Part::Level) && export.layout.table {
-        found = sample.find_fields(options);
+    if lacks(Part::Line) || lacks(Part::Time) || lacks(Part::Level) && export.form.table {
+        found = sample.find_fields();
         found.line.take_if(|_| !lacks(Part::Line));
         found.time.take_if(|_| !lacks(Part::Time));
         found.level.take_if(|_| !lacks(Part::Level));
@@ -86,7 +87,7 @@ pub(super) fn complete(mut export: Export, head: &[u8], options: &ExportOptions)
 
     for names in [&found, &options.named] {
         if *names != EnvelopeFields::default() {
-            export.layout.to_mut().prefer(names);
+            export.form.to_mut().layout.prefer(names);
         }
     }
     export
@@ -102,16 +103,16 @@ pub(super) fn detect(head: &[u8], options: &ExportOptions) -> Option<Export> {
             continue;
         }
 
-        let found = sample.find_fields(options);
+        let found = sample.find_fields();
         let has_line = found.line.is_some() || options.named.line.is_some();
-        let layout = export.layout.to_mut();
-        layout.prefer(&found);
-        layout.prefer(&options.named);
-        layout.is_inferred = true;
-        let has_time = sample.has(layout, Part::Time);
-        let has_text = has_line || sample.has(layout, Part::Line);
-        let is_log = match layout.table {
-            true => has_time && (has_text || sample.has(layout, Part::Level)) || options.named.line.is_some(),
+        let form = export.form.to_mut();
+        form.layout.prefer(&found);
+        form.layout.prefer(&options.named);
+        form.layout.is_inferred = true;
+        let has_time = sample.has(form, Part::Time);
+        let has_text = has_line || sample.has(form, Part::Line);
+        let is_log = match form.table {
+            true => has_time && (has_text || sample.has(form, Part::Level)) || options.named.line.is_some(),
             false => has_line || has_time && has_text,
         };
         logs.extend(is_log.then_some((sample.records.len(), export)));
@@ -132,9 +133,9 @@ fn tables(head: &[u8]) -> Vec<Export> {
             && !splits_time
             && !header.is_padded(head))
         .then(|| {
-            let mut layout = Layout::named("a table");
-            layout.table = true;
-            Export { layout: Cow::Owned(layout), header: Some(header) }
+            let mut form = Form::named("a table");
+            form.table = true;
+            Export { form: Cow::Owned(form), header: Some(header) }
         })
     };
     tables::headers(head).into_iter().filter_map(to_export).collect()
@@ -142,13 +143,13 @@ fn tables(head: &[u8]) -> Vec<Export> {
 
 fn documents(head: &[u8]) -> Vec<Export> {
     let to_export = |list: RecordList| {
-        let mut layout = CATALOG.unlisted.clone();
-        layout.json = Some(list.path);
-        layout.context = list.servers;
+        let mut form = CATALOG.unlisted.clone();
+        form.json = Some(list.path);
+        form.context = list.servers;
         if list.has_rows {
-            layout.columns = (1..=MAX_COLUMNS).map(|number| format!("column_{number}")).collect();
+            form.columns = (1..=MAX_COLUMNS).map(|number| format!("column_{number}")).collect();
         }
-        Export { layout: Cow::Owned(layout), header: None }
+        Export { form: Cow::Owned(form), header: None }
     };
     let head = head.trim_ascii_start();
     if is_own_record(head) || is_timed_line(head) {

@@ -3,21 +3,30 @@
 use std::borrow::Cow;
 
 use super::fields::{Fields, Value};
-use super::layouts::{Layout, Part};
+use super::layout::{EnvelopeLayout, Part};
 use crate::event::ErrorClass;
 
 /// A record's fields, with the layout that names their parts.
-pub(super) struct Parts<'a, 'l> {
+pub(crate) struct Parts<'a, 'l> {
     pub fields: Fields<'a>,
-    pub layout: &'l Layout,
+    pub layout: &'l EnvelopeLayout,
 }
 
 impl<'a, 'l> Parts<'a, 'l> {
+    /// Removes the service's structure from a record.
+    #[inline]
+    pub fn open(mut fields: Fields<'a>, layout: &'l EnvelopeLayout) -> Parts<'a, 'l> {
+        if !layout.is_exact() {
+            flatten(&mut fields, layout);
+        }
+        Parts { fields, layout }
+    }
+
     /// The fields that have one of a part's names, best first.
     #[inline]
     pub fn candidates(&self, part: Part) -> impl Iterator<Item = (&'l str, &Value<'a>)> {
         let names = self.layout.names_among(part, self.fields.initials());
-        names.filter_map(|name| Some((name, self.fields.get(name)?)))
+        names.filter_map(|name| Some((name, self.layout.value_in(&self.fields, name)?)))
     }
 
     /// The first of a part's names whose value `read` accepts.
@@ -40,8 +49,7 @@ impl<'a, 'l> Parts<'a, 'l> {
     }
 }
 
-/// Removes the service's structure from a record.
-pub(super) fn flatten(fields: &mut Fields<'_>, layout: &Layout) {
+fn flatten(fields: &mut Fields<'_>, layout: &EnvelopeLayout) {
     if layout.typed_values {
         fields.values_mut().for_each(untype);
     }
@@ -53,7 +61,7 @@ pub(super) fn flatten(fields: &mut Fields<'_>, layout: &Layout) {
 }
 
 /// Replaces an object by its members.
-pub(super) fn lift(fields: &mut Fields<'_>, name: &str) {
+pub(crate) fn lift(fields: &mut Fields<'_>, name: &str) {
     let mut inner = match fields.take_member(name).or_else(|| fields.get(name).cloned()) {
         Some(Value::Object(inner)) => inner,
         Some(other) => match other.as_str().and_then(Fields::parse) {
@@ -112,7 +120,7 @@ fn untype(value: &mut Value<'_>) {
 }
 
 /// The fields of a list of objects, each of which has a name under `key`, and a `value`.
-pub(super) fn from_pairs<'a>(pairs: Vec<Value<'a>>, key: &str) -> Fields<'a> {
+pub(crate) fn from_pairs<'a>(pairs: Vec<Value<'a>>, key: &str) -> Fields<'a> {
     let to_member = |pair| {
         let Value::Object(mut pair) = pair else { return None };
         Some((to_text(pair.member(key)?).unwrap_or_default(), pair.take_member("value").unwrap_or_default()))
@@ -121,35 +129,35 @@ pub(super) fn from_pairs<'a>(pairs: Vec<Value<'a>>, key: &str) -> Fields<'a> {
 }
 
 /// A part of a text, which is copied only if the text is.
-pub(super) fn narrow<'a>(text: &Cow<'a, str>, part: impl Fn(&str) -> Option<&str>) -> Option<Cow<'a, str>> {
+pub(crate) fn narrow<'a>(text: &Cow<'a, str>, part: impl Fn(&str) -> Option<&str>) -> Option<Cow<'a, str>> {
     Some(match text {
         Cow::Borrowed(text) => part(text)?.into(),
         Cow::Owned(text) => part(text)?.to_owned().into(),
     })
 }
 
-pub(super) fn to_text<'a>(value: &Value<'a>) -> Option<Cow<'a, str>> {
+pub(crate) fn to_text<'a>(value: &Value<'a>) -> Option<Cow<'a, str>> {
     let (Value::String(text) | Value::Number(text)) = value else { return None };
     narrow(text, |text| Some(text.trim()).filter(|text| !text.is_empty()))
 }
 
 /// Also reads Kibana's `1,234.5` and a spreadsheet's `12,5`.
-pub(super) fn to_number(value: &Value<'_>) -> Option<f64> {
+pub(crate) fn to_number(value: &Value<'_>) -> Option<f64> {
     let text = to_text(value)?;
     let is_grouped =
         !text.starts_with('0') && text.split('.').next()?.split(',').skip(1).all(|group| group.len() == 3);
     text.replace(',', if is_grouped { "" } else { "." }).parse().ok()
 }
 
-pub(super) fn to_true(value: &Value<'_>) -> Option<bool> {
+pub(crate) fn to_true(value: &Value<'_>) -> Option<bool> {
     (*value == Value::Bool(true) || value.as_str()?.eq_ignore_ascii_case("true")).then_some(true)
 }
 
-pub(super) fn to_class<'a>(value: &Value<'a>) -> Option<Cow<'a, str>> {
+pub(crate) fn to_class<'a>(value: &Value<'a>) -> Option<Cow<'a, str>> {
     to_text(value).filter(|text| ErrorClass::parse(text.as_bytes()).is_some())
 }
 
 /// An id as mcpp's sinks write it.
-pub(super) fn to_id<'a>(value: &Value<'a>) -> Option<Cow<'a, str>> {
+pub(crate) fn to_id<'a>(value: &Value<'a>) -> Option<Cow<'a, str>> {
     to_text(value).filter(|id| id.len() == 32 && id.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
