@@ -4,6 +4,7 @@
 //! tool and window, which merge in any order. [`history`] keeps them per template, and [`deployments`] per deployment.
 //! [`conversation`] has what only a relay's lines show, and [`tool_lists`] compares the tools that servers offer.
 
+pub mod call_details;
 pub mod causes;
 pub mod conversation;
 pub mod counter;

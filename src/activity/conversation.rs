@@ -4,6 +4,7 @@
 //! describes the lines.
 
 pub mod attempts;
+pub mod client_kinds;
 pub mod listings;
 pub mod starts;
 
@@ -16,6 +17,7 @@ use super::event_values::{event_time, label_text};
 use crate::event::{Batch, Cursor, Field, Nanos, Value};
 use crate::text::template::write_value;
 use attempts::Attempts;
+use client_kinds::KindAttempts;
 use listings::Listings;
 use starts::Starts;
 
@@ -266,6 +268,8 @@ pub struct Conversation {
     pub listings: Listings,
     /// Whether clients are served.
     pub attempts: Attempts,
+    /// The same for each kind of client.
+    pub client_kinds: KindAttempts,
 }
 
 impl Conversation {
@@ -275,6 +279,7 @@ impl Conversation {
         self.starts.add(line);
         self.listings.add(line);
         self.attempts.add(line);
+        self.client_kinds.add(line);
     }
 }
 
@@ -284,6 +289,7 @@ impl Merge for Conversation {
         self.starts.merge(other.starts);
         self.listings.merge(other.listings);
         self.attempts.merge(other.attempts);
+        self.client_kinds.merge(other.client_kinds);
     }
 }
 

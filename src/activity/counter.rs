@@ -166,8 +166,16 @@ fn count_tools(batch: &Batch, rows: &[TimedRow]) -> BatchTools {
         let own = ToolCounts::of_event(&event, time);
         counts.append(&own);
         event.duration.into_iter().for_each(|duration| counts.durations.add(duration));
+
+        let reason = if own.failures > 0 {
+            CallLine::from_event(&Event { batch, index }).reason
+        } else {
+            String::new()
+        };
+        counts.details.add(&event, &reason, |key| {
+            batch.own_value(&batch.rows[index], key.as_bytes()) != Value::Missing
+        });
         if own.failures > 0 {
-            let reason = CallLine::from_event(&Event { batch, index }).reason;
             if !reason.is_empty() {
                 add_cause(
                     &mut counts.causes,

@@ -13,6 +13,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_with::{As, Same};
 
+use super::call_details::CallDetails;
 use super::causes::is_class;
 use super::periods::{COARSE_STEP, window_end};
 use super::tool_events::ToolEvent;
@@ -334,6 +335,9 @@ pub struct ToolCounts<D: Default = Durations> {
     /// The time and text of the latest rejection that has a text.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_rejection: Option<Box<(Nanos, String)>>,
+    /// What decides how serious the failures are.
+    #[serde(skip_serializing_if = "CallDetails::is_empty")]
+    pub details: CallDetails,
 }
 
 /// Error texts by their key.
@@ -485,6 +489,7 @@ impl Merge for ToolCounts {
     fn merge(&mut self, other: ToolCounts) {
         self.append(&other);
         self.durations.merge(other.durations);
+        self.details.merge(other.details);
         self.last_rejection = self.last_rejection.take().max(other.last_rejection);
         other.causes.into_iter().for_each(|(key, cause)| add_cause(&mut self.causes, key, cause));
         other

@@ -6,8 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::call_details::UsualDuration;
 use super::conversation::Conversation;
 use super::conversation::attempts::{AttemptHistory, FailedAttempts, FailedRequest, Step};
+use super::conversation::client_kinds::KindHistory;
 use super::conversation::starts::Starts;
 use super::counts::{
     Durations, Emitter, MAX_TOOLS, MAX_TRACKED, Merge as _, OTHER, Pairs, Service, ToolCounts, Traffic,
@@ -51,6 +53,9 @@ pub struct ServiceHistory {
     /// Whether its clients are served.
     #[serde(default)]
     pub attempts: AttemptHistory,
+    /// The same for each kind of client.
+    #[serde(default)]
+    pub client_kinds: KindHistory,
     /// The refused requests in the state of version 0.4.0, by the end of their window. They move to `attempts`.
     #[serde(default, skip_serializing)]
     refusals: BTreeMap<Nanos, SavedRefusals>,
@@ -86,6 +91,15 @@ pub struct ToolHistory {
     pub earliest: Durations,
     total_accepted: i64,
     total_failures: i64,
+    total_early: i64,
+    total_about_input: i64,
+    /// The calls of the outages that are no part of its usual past.
+    pub unusual: Tally,
+    usual_duration: UsualDuration,
+    /// Whether a result has had no error's mark.
+    has_plain_result: bool,
+    /// The results since the latest such one, which all have the mark.
+    pub marked_in_a_row: Option<ErrorStreak>,
     /// The end of the latest window with a failure.
     pub last_failure: Nanos,
     /// The end of the latest window with a success.
@@ -140,9 +154,25 @@ pub struct Tally {
     pub accepted: i64,
     /// The failures.
     pub failures: i64,
+    /// The failures that are cancellations before the tool's usual duration.
+    #[serde(default)]
+    pub early: i64,
+    /// The failures that are about the caller's input.
+    #[serde(default)]
+    pub about_input: i64,
 }
 
 impl Tally {
+    /// The calls that were not cancelled early.
+    pub fn awaited(self) -> Tally {
+        Tally { accepted: self.accepted - self.early, failures: self.failures - self.early, early: 0, ..self }
+    }
+
+    /// The same calls with only the failures that are not about the caller's input.
+    pub fn unexcused(self) -> Tally {
+        Tally { failures: self.awaited().failures - self.about_input, about_input: 0, ..self.awaited() }
+    }
+
     /// The number of calls, which is that of the failures if the log shows nothing else.
     pub fn calls(self) -> i64 {
         self.accepted.max(self.failures)
@@ -156,7 +186,12 @@ impl Tally {
 
 impl From<&ToolCounts> for Tally {
     fn from(counts: &ToolCounts) -> Tally {
-        Tally { accepted: counts.accepted(), failures: counts.failures.cast_signed() }
+        Tally {
+            accepted: counts.accepted(),
+            failures: counts.failures.cast_signed(),
+            early: counts.details.early.cast_signed(),
+            about_input: counts.details.about_input.cast_signed(),
+        }
     }
 }
 
@@ -164,7 +199,12 @@ impl std::ops::Add for Tally {
     type Output = Tally;
 
     fn add(self, other: Tally) -> Tally {
-        Tally { accepted: self.accepted + other.accepted, failures: self.failures + other.failures }
+        Tally {
+            accepted: self.accepted + other.accepted,
+            failures: self.failures + other.failures,
+            early: self.early + other.early,
+            about_input: self.about_input + other.about_input,
+        }
     }
 }
 
@@ -172,7 +212,12 @@ impl std::ops::Sub for Tally {
     type Output = Tally;
 
     fn sub(self, other: Tally) -> Tally {
-        Tally { accepted: self.accepted - other.accepted, failures: self.failures - other.failures }
+        Tally {
+            accepted: self.accepted - other.accepted,
+            failures: self.failures - other.failures,
+            early: self.early - other.early,
+            about_input: self.about_input - other.about_input,
+        }
     }
 }
 
@@ -201,6 +246,36 @@ pub struct Outage {
     pub is_relapse: bool,
     /// The share of failures before it, at least the tolerated one, if the tool kept failing after its last outage expired.
     pub steady_share: Option<f64>,
+    /// Whether it pages.
+    #[serde(default)]
+    pub urgency: Urgency,
+    /// The time and the tool's totals at the end of the past that it is compared with; `None` for those of its start.
+    pub end_of_past: Option<(Nanos, Tally)>,
+}
+
+/// Whether an outage pages.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Urgency {
+    /// Nothing explains its failures.
+    #[default]
+    Unexplained,
+    /// The tool's past, its callers' input or early cancellations explain them.
+    Explained,
+    /// The tool fails more often than that explains.
+    Worse {
+        /// The share of failures that was explained.
+        usual: f64,
+    },
+    /// It was worse, and is as usual again.
+    Eased,
+}
+
+impl Urgency {
+    /// Whether the outage is more than a warning.
+    pub fn pages(self) -> bool {
+        matches!(self, Urgency::Unexplained | Urgency::Worse { .. })
+    }
 }
 
 /// The newest container of a service.
@@ -246,11 +321,13 @@ impl History {
     }
 
     /// Adds a window of one tool. Returns `false` if a limit omits it, or counts it under [`OTHER`].
-    pub fn add_tool(&mut self, end: Nanos, emitter: Emitter, tool: String, counts: ToolCounts) -> bool {
+    pub fn add_tool(&mut self, end: Nanos, emitter: Emitter, tool: String, mut counts: ToolCounts) -> bool {
         let (tool_count, mut weight) = (self.tool_count, self.windows_weight);
         let Some(service) = self.service(emitter.service, end) else { return false };
         service.add_signals(end, &emitter.deployment.name, &counts);
         let known = service.tools.get(&tool);
+        let mut usual_duration = known.map(|known| known.usual_duration).unwrap_or_default();
+        counts.details.settle(&mut usual_duration);
         service.attempts.add_calls(end, &counts, known.is_some_and(|known| known.last_success > 0));
         let is_new = known.is_none();
         // Callers can invent any number of tool names.
@@ -261,7 +338,9 @@ impl History {
         let before = service.tools.len();
         let is_admitted = !is_new || counts.is_admitted(before, tool_count);
         let tool = if is_admitted { tool } else { OTHER.to_owned() };
-        service.tools.entry(tool).or_default().add(end, counts, &mut weight);
+        let history = service.tools.entry(tool).or_default();
+        history.usual_duration = usual_duration;
+        history.add(end, counts, &mut weight);
         (self.tool_count, self.windows_weight) = (tool_count + service.tools.len() - before, weight);
         is_admitted
     }
@@ -284,6 +363,7 @@ impl History {
         let Some(service) = self.service(service, end) else { return };
         service.starts.merge(conversation.starts);
         service.attempts.add(end, conversation.attempts);
+        service.client_kinds.add(end, conversation.client_kinds);
         service.tool_changes.extend(conversation.listings.changes(&mut service.tool_lists));
         service.tool_changes.drain(..service.tool_changes.len().saturating_sub(MAX_LISTED_TOOLS));
     }
@@ -316,6 +396,7 @@ impl History {
             expire(&mut service.calls, now - 2 * DAY);
             service.adopt_refusals();
             service.attempts.expire(now, window);
+            service.client_kinds.expire(now, window);
             service.starts.problems.retain(|_, problem| now - problem.seen.latest.0 < window);
             service.tool_changes.retain(|(time, _)| now - time < CHANGE_RETENTION);
             service.tools.retain(|_, tool| {
@@ -345,6 +426,7 @@ impl History {
         for service in self.services.values_mut() {
             rewind(&mut service.calls, by);
             service.attempts.rewind(by);
+            service.client_kinds.rewind(by);
             service.starts = Starts::default();
             service.tool_changes.iter_mut().for_each(|(time, _)| *time -= by);
             service.last_call -= by;
@@ -355,6 +437,7 @@ impl History {
                 tool.last_success -= by;
                 tool.last_answer -= by;
                 tool.tracked_until -= by;
+                tool.marked_in_a_row = None;
                 (tool.streak, tool.errors_in_a_row, tool.last_rejection) = (None, None, None);
                 tool.slow_period.iter_mut().for_each(|period| period.since -= by);
                 if let Some(Outage { since, last_failure, calm_since, new_cause_since, .. }) =
@@ -419,8 +502,12 @@ impl ServiceHistory {
 
 impl ToolHistory {
     fn add(&mut self, end: Nanos, mut counts: ToolCounts, windows_weight: &mut usize) {
-        Tally { accepted: self.total_accepted, failures: self.total_failures } =
-            self.total() + Tally::from(&counts);
+        Tally {
+            accepted: self.total_accepted,
+            failures: self.total_failures,
+            early: self.total_early,
+            about_input: self.total_about_input,
+        } = self.total() + Tally::from(&counts);
         self.tracked_until = self.tracked_until.min(end - 1);
         // A late window belongs to the totals that were taken after its end.
         let marks = self
@@ -437,6 +524,7 @@ impl ToolHistory {
             self.last_failure = self.last_failure.max(end);
         }
         self.follow_errors(end, &counts);
+        self.follow_marks(end, &counts);
         self.last_rejection =
             self.last_rejection.take().max(counts.last_rejection.take().map(|latest| *latest));
         if counts.durations.count() > 0 && self.slow_period.is_none() {
@@ -469,6 +557,18 @@ impl ToolHistory {
         }
     }
 
+    fn follow_marks(&mut self, end: Nanos, counts: &ToolCounts) {
+        if counts.calls > counts.errors() + counts.details.marked {
+            self.has_plain_result = true;
+            self.marked_in_a_row.take_if(|streak| streak.since <= end);
+        } else if counts.details.marked > 0 && self.has_plain_result {
+            let streak =
+                self.marked_in_a_row.get_or_insert(ErrorStreak { since: end, ..ErrorStreak::default() });
+            streak.until = streak.until.max(end);
+            streak.failures += counts.details.marked;
+        }
+    }
+
     /// Whether its latest outage began at this time.
     pub fn has_outage_since(&self, time: Option<Nanos>) -> bool {
         self.outage.as_ref().is_some_and(|outage| Some(outage.since) == time)
@@ -476,7 +576,12 @@ impl ToolHistory {
 
     /// The running totals.
     pub fn total(&self) -> Tally {
-        Tally { accepted: self.total_accepted, failures: self.total_failures }
+        Tally {
+            accepted: self.total_accepted,
+            failures: self.total_failures,
+            early: self.total_early,
+            about_input: self.total_about_input,
+        }
     }
 
     /// The windows that end after `time`, oldest first.

@@ -27,6 +27,7 @@ use crate::config::{Diags, Interval, Settings};
 use crate::event::{DAY, MINUTE, Nanos, Schema, nanos};
 use crate::health::HealthSettings;
 use crate::health::thresholds::NotAnswering;
+use crate::health::thresholds::ToolThresholds;
 use crate::metrics::{CustomMetric, is_metric_name};
 use crate::net::web_config::WebConfig;
 use crate::platform::mcp::ProbeMode;
@@ -51,6 +52,7 @@ pub struct AlertsConfig {
     /// The deployments to monitor; all if empty.
     pub deployments: Vec<String>,
     pub(super) defaults: Toggle<DefaultRules>,
+    pub(super) tool_thresholds: Vec<ToolThresholds>,
     /// The repairs that the monitor may make.
     pub actions: Option<Actions>,
     /// The container label that names a deployment's team.
@@ -73,6 +75,7 @@ impl Default for AlertsConfig {
             poll_interval: None,
             deployments: Vec::new(),
             defaults: Toggle::default(),
+            tool_thresholds: Vec::new(),
             actions: None,
             team_label: "team".to_owned(),
             web: None,
@@ -171,7 +174,13 @@ impl AlertsConfig {
             ..Default::default()
         };
         let (targets, team_label) = (self.deployments.clone(), self.team_label.clone());
-        HealthSettings { limits, targets, team_label, ..HealthSettings::default() }
+        HealthSettings {
+            limits,
+            tool_thresholds: self.tool_thresholds.clone(),
+            targets,
+            team_label,
+            ..HealthSettings::default()
+        }
     }
 
     /// How much of the past is evaluated after an absence: enough to decide which log rules fire at its end.
@@ -387,7 +396,16 @@ impl AlertsReader<'_> {
             Some(PollInterval::WithUnit(time)) => Some(time.0),
             None => config.poll_interval,
         };
+
+        if let Some(Toggle::Settings(DefaultRules { tool_failing: Toggle::Settings(limits), .. })) =
+            &mut given.defaults
+            && let Some(written) = root.get("defaults").and_then(|all| all.get("tool_failing"))
+        {
+            limits.is_fixed = written.get("failures").or(written.get("percent")).is_some();
+        }
         config.defaults = given.defaults.unwrap_or(config.defaults);
+        config.tool_thresholds.extend(given.tool_thresholds.take().unwrap_or_default());
+
         if let Some((node, named)) = root.get("forwarders").zip(given.forwarders.take()) {
             if let Some(error) = named.exempt_nodes.iter().find_map(|glob| glob::Pattern::new(glob).err()) {
                 self.diags.error(node.range.clone(), "invalid glob in `exempt_nodes`", error.msg, None);

@@ -94,7 +94,7 @@ fn difference(rule: DefaultRule) -> Option<&'static str> {
         DefaultRule::Down(_) => "also fires after a stop by request",
         DefaultRule::NotAnswering(_) => "needs `mcpp metrics --serve ADDRESS --probe`",
         DefaultRule::ToolFailing(_) => {
-            "also counts wrong arguments and unknown tools, misses open calls, and uses one threshold for its start and end"
+            "also counts wrong arguments and unknown tools, misses open calls, ignores a tool's past and `tool_thresholds`, and uses one threshold for its start and end"
         }
         DefaultRule::OutOfMemory => "misses a kill if the container restarts before the next scrape",
         DefaultRule::HealthCheck => "also fires for a crash loop or a hang",

@@ -12,7 +12,7 @@ use crate::config::expand::VariableLookup;
 use crate::config::toggle::Toggle;
 use crate::config::web::WebSettings;
 use crate::health::thresholds::{
-    Blind, CoverageLost, CrashLoop, Down, LogDisk, NotAnswering, Silent, Slower, ToolFailing,
+    Blind, CoverageLost, CrashLoop, Down, LogDisk, NotAnswering, Silent, Slower, ToolFailing, ToolThresholds,
 };
 
 /// An alerts file.
@@ -25,6 +25,8 @@ pub struct AlertsSettings {
     pub groups: Option<Vec<RuleGroup>>,
     /// Thresholds of the default rules; `false` disables all of them.
     pub defaults: Option<Toggle<DefaultRules>>,
+    /// Thresholds of `tool_failing` for single servers and tools. A later entry outranks an earlier one.
+    pub tool_thresholds: Option<Vec<ToolThresholds>>,
     /// The container label that names a deployment's team.
     pub team_label: Option<String>,
     /// The label `host` of every alert. Defaults to the machine's name.

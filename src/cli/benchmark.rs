@@ -130,7 +130,8 @@ pub fn run(args: &BenchmarkArgs) -> CommandResult {
             let time = human::duration(nanos(load.duration));
             print_notice(&format!("calling {names} for {time}; Ctrl-C ends early"));
         }
-        let measured = benchmark::run(&load, &server.offer.endpoint, container, stopped).await;
+        let endpoint = server.offer.to_calling_endpoint();
+        let measured = benchmark::run(&load, &endpoint, container, stopped).await;
         let code = print(&match args.format {
             DeploymentFormat::Json => to_json(&to_output(&server, &load, &measured, caught.any())),
             DeploymentFormat::Text => to_table(&server, &load, &measured, caught.any()),

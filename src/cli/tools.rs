@@ -68,6 +68,10 @@ pub fn run(args: &ToolsArgs) -> CommandResult {
 async fn list_tools(args: &ToolsArgs) -> CommandResult {
     let before = args.diff.as_deref().map(saved::load).transpose()?;
     let server = args.server.find(&args.engine, args.timeout).await?;
+    if let Some(rejection) = server.offer.rejection() {
+        tracing::warn!("{}: {}", server.name, rejection.text);
+    }
+
     let tools = Vec::from_iter(server.offer.tools.iter().map(ToolInfo::to_value));
     if let Some(path) = &args.save {
         saved::save(path, &tools)?;

@@ -107,6 +107,9 @@ async fn wait_until_serving(
                     true => found,
                     false => prober.list_tools(&container, None).await.unwrap_or(found),
                 };
+                if let Some(rejection) = listing.rejection() {
+                    tracing::warn!("{name}: {}", rejection.text);
+                }
                 let state = format!("serves {} at {url}", count(listing.tools.len() as u64, "tool"));
                 return Ok(Launched { listing: Some(Arc::new(listing)), ..reached(state) });
             }

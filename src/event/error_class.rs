@@ -238,6 +238,22 @@ pub fn is_about_session(text: &[u8]) -> bool {
     REFUSAL.is_match(text)
 }
 
+/// Whether an error is about the caller's input: it quotes an argument or says that something does not exist, and names
+/// nothing that only the server's operator can mend.
+pub fn is_about_input(text: &[u8], quotes_argument: bool) -> bool {
+    const MISSING: &str = "not found|no such file|does not exist";
+    const OWN_FAULTS: &str = "server error|internal error|bad gateway|unavailable|connect|econn|unreachable|unauthori|rate limit|\
+        too many|certificate|database |relation |command not|module|no such host|session not|method not|spawn ";
+
+    let text = String::from_utf8_lossy(&text[..text.len().min(400)]).to_ascii_lowercase();
+    let has_any = |phrases: &str| phrases.split('|').any(|phrase| text.contains(phrase));
+    let has_status = || {
+        text.split([' ', '(', ')', ':', ',', '='])
+            .any(|word| matches!(word, "401" | "429" | "500" | "502" | "503" | "504"))
+    };
+    (quotes_argument || has_any(MISSING)) && !has_any(OWN_FAULTS) && !has_status()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

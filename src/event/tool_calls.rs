@@ -116,3 +116,18 @@ pub struct CallInFlight {
     /// Its start or latest progress, if a relay will log its end. A server may log none for a cancelled call.
     pub quiet_since: Option<Nanos>,
 }
+
+/// Marks a relay's line about a failure whose text quotes an argument, or says that something does not exist.
+pub const ABOUT_INPUT: &str = "mcpp.about_input";
+/// Marks one about a result without `isError` that reports an error in its own words.
+pub const ERROR_MARK: &str = "mcpp.result.error_mark";
+/// Marks one about an answer that violates the protocol or its tool's output schema.
+pub const VIOLATION: &str = "mcpp.violation";
+/// Marks such a line if one of the official clients may accept the answer.
+pub const TOLERATED: &str = "mcpp.tolerated";
+/// Marks one about a call that its client has cancelled for a timeout.
+pub const TIMED_OUT: &str = "mcpp.timed_out";
+/// The number of tools in the answer to `tools/list`. It is 0 only if the whole list is empty.
+pub const LISTED_TOOLS: &str = "mcpp.response.tools";
+/// The first revision of MCP without a handshake and sessions.
+pub const STATELESS_REVISION: &str = "2026-07-28";

@@ -73,10 +73,7 @@ pub async fn check(
 }
 
 fn invalid_list(listing: &ToolListing) -> Option<ClientAccess> {
-    let violation = listing.violation.as_ref()?;
-    Some(ClientAccess::Closed(format!(
-        "the official TypeScript client rejects its tool list: {violation}; correct or omit that member"
-    )))
+    Some(ClientAccess::Closed(format!("{}; correct that in the server", listing.rejection()?.text)))
 }
 
 /// Reports a container that has not answered, and listens on one of `ports` only at its own loopback address.

@@ -58,6 +58,8 @@ impl ToolTrial {
     pub fn verdict(&self) -> Verdict {
         let ToolTrial { canary, live } = self;
         let has_more = |errors: fn(&ToolCounts) -> u64| {
+            // An answer that one official client accepts withdraws no canary.
+            let errors = |counts: &ToolCounts| errors(counts).saturating_sub(counts.details.tolerated);
             let rate = |counts: &ToolCounts| errors(counts) as f64 / counts.calls.max(1) as f64;
             // A new tool has nothing to compare with, so most of its calls have to fail.
             errors(canary) >= MIN_FAILURES
@@ -156,5 +158,13 @@ mod tests {
         assert_eq!(trial.failure(), None);
         trial.add("ship", counts((6, 6, 10)), true);
         assert_eq!(trial.failure().unwrap(), "ship fails in 6 of 6 calls (live: 0 of 60)");
+    }
+
+    #[test]
+    fn answers_that_one_client_accepts_withdraw_no_canary() {
+        let mut trial = ToolTrial { canary: counts((40, 40, 10)), live: counts((40, 0, 10)) };
+        assert_eq!(trial.verdict(), Verdict::Fails);
+        trial.canary.details.tolerated = 40;
+        assert_eq!(trial.verdict(), Verdict::Good);
     }
 }

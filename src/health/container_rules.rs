@@ -52,7 +52,7 @@ impl Container<'_> {
             let others = [
                 self.restarts(),
                 self.out_of_memory(),
-                self.hang(),
+                self.hang().or_else(|| self.rejected_answer()),
                 self.failing_check(),
                 self.uninspected(),
             ];
@@ -248,7 +248,7 @@ impl Container<'_> {
     }
 
     /// A server may fail only the probe, which has no credentials, so a client's success makes that a warning.
-    pub(super) fn hang(&self) -> Option<Finding> {
+    pub fn hang(&self) -> Option<Finding> {
         let since = self.record.unresponsive_since.filter(|_| self.is_running())?;
         let fault = match self.status.probe_fault {
             None | Some(ProbeFault::Doubtful) if self.record.is_broken => Some(ProbeFault::Broken),
@@ -278,6 +278,16 @@ impl Container<'_> {
             _ => (Severity::Hung, "runs but does not answer".to_owned()),
         };
         Some(Finding { since: Some(since), ..self.finding(Rule::NotAnswering, severity, why) })
+    }
+
+    /// The server lives, and a restart would not change its answers.
+    fn rejected_answer(&self) -> Option<Finding> {
+        let rejection = self.status.probe.as_ref()?.as_ref().ok()?.rejection.as_ref()?;
+        let serves = self
+            .activity
+            .is_some_and(|own| own.has_success_after(self.now - self.settings.limits.tool_window));
+        let severity = if rejection.is_tolerated || serves { Severity::Warning } else { Severity::Failing };
+        Some(self.finding(Rule::NotAnswering, severity, rejection.text.clone()))
     }
 
     fn failing_check(&self) -> Option<Finding> {

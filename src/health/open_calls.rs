@@ -37,8 +37,8 @@ pub(super) fn overdue<'a>(facts: &Facts<'a>) -> BTreeMap<&'a Service, BTreeMap<&
     for ((service, name), open) in open_calls(facts) {
         let history = facts.state.history.services.get(service);
         let usual = history.and_then(|own| own.tools.get(name)).map_or(0, median_duration);
-        let patience =
-            nanos(facts.settings.limits.tool_failing.unanswered_for.0).max(usual.saturating_mul(2));
+        let patience = nanos(facts.settings.tool_limits(service, Some(name)).unanswered_for.0)
+            .max(usual.saturating_mul(2));
 
         // A relay gives up a call after a day, so an older one has outlived its relay.
         let is_overdue = |start: &Nanos| (patience..DAY).contains(&(facts.now - start));

@@ -8,12 +8,14 @@
 //!   come in sessions or the pause was chance, and only a much longer pause ends it.
 //! * When the share of failures doubles, a new outage replaces the old one, so that a lasting problem hides no worse one.
 
+mod urgency;
+
 use std::collections::BTreeSet;
 use std::collections::btree_map::Range;
 
 use super::thresholds::ToolFailing;
 use crate::activity::counts::ToolCounts;
-use crate::activity::history::{Outage, Tally, ToolHistory};
+use crate::activity::history::{Outage, Tally, ToolHistory, Urgency};
 use crate::event::{Nanos, nanos};
 
 /// Chance is ruled out below a probability of e^-16, about one in ten million.
@@ -39,6 +41,7 @@ pub(super) fn lasts(outage: &Outage, limits: ToolFailing, now: Nanos) -> bool {
 /// Applies the windows that were added since the last call.
 pub(super) fn track(tool: &mut ToolHistory, limits: ToolFailing) {
     let (mut outage, mut streak) = (tool.outage.take(), tool.streak);
+    let mut unusual = tool.unusual;
     let new = tool.windows.range(tool.tracked_until + 1..);
     let mut total = new.clone().fold(tool.total(), |total, (_, counts)| total - Tally::from(counts));
     for (&end, counts) in new {
@@ -53,12 +56,21 @@ pub(super) fn track(tool: &mut ToolHistory, limits: ToolFailing) {
             Some(outage) if end < outage.calm_since => {}
             Some(outage) => window.follow(outage),
             None if counts.failures > 0 => {
-                outage = window.begin(outage.as_ref(), streak).or(outage);
+                if let Some(next) = window.begin(outage.as_ref(), streak)
+                    && let Some(previous) = outage.replace(next)
+                {
+                    unusual = unusual + urgency::unusual_calls(&previous, unusual);
+                }
             }
             None => {}
         }
+
+        if let Some(outage) = outage.as_mut().filter(|outage| lasts(outage, limits, end)) {
+            window.judge(outage, &mut unusual, streak);
+        }
     }
     (tool.outage, tool.streak) = (outage, streak);
+    tool.unusual = unusual;
     tool.tracked_until = tool.windows.last_key_value().map_or(0, |(end, _)| *end);
 }
 
@@ -150,6 +162,7 @@ impl TrackedWindow<'_> {
             calm,
             calm_since: self.end,
             causes,
+            urgency: Urgency::Explained,
             ..Outage::default()
         }
     }
@@ -166,7 +179,14 @@ impl TrackedWindow<'_> {
                 // A new cause has already announced it.
                 let new_cause_since = outage.new_cause_since.filter(|since| self.end - since < within);
                 let (milder_share, is_relapse) = (outage.milder_share.or(Some(usual)), outage.is_relapse);
-                *outage = Outage { new_cause_since, milder_share, is_relapse, ..self.new_outage(onset) };
+                *outage = Outage {
+                    new_cause_since,
+                    milder_share,
+                    is_relapse,
+                    urgency: outage.urgency,
+                    end_of_past: outage.end_of_past,
+                    ..self.new_outage(onset)
+                };
                 return;
             }
             // Without calls in the log, only the number of failures can fall below a lower threshold.

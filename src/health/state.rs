@@ -83,8 +83,11 @@ impl HealthState {
     /// Applies the added windows to the tools' outages, and drops the data that is too old at `now`.
     pub fn advance(&mut self, now: Nanos, settings: &HealthSettings) {
         let (limits, shown) = (&settings.limits, settings.shown);
-        let tools = self.history.services.values_mut().flat_map(|service| service.tools.values_mut());
-        tools.for_each(|tool| outages::track(tool, limits.tool_failing));
+        for (service, history) in &mut self.history.services {
+            for (name, tool) in &mut history.tools {
+                outages::track(tool, settings.tool_limits(service, Some(name)));
+            }
+        }
         self.history.expire(now, limits.tool_rule_window());
         let tools = self.history.services.values_mut().flat_map(|service| service.tools.values_mut());
         tools.for_each(|tool| Slowdown::track(tool, limits.slower, now));

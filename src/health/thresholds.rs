@@ -69,6 +69,40 @@ impl Thresholds {
     }
 }
 
+/// The thresholds of `tool_failing` for some servers or tools.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields, default)]
+pub struct ToolThresholds {
+    /// The name or glob of a template, or of a deployment that has none. Default: all.
+    pub server: Option<NameGlob>,
+    /// The name or glob of a tool. Default: all.
+    pub tool: Option<NameGlob>,
+    /// Minimum number of failures.
+    #[schemars(range(min = 1))]
+    pub failures: Option<u64>,
+    /// The share of failed calls that is tolerated.
+    #[schemars(range(min = 0, max = 99))]
+    pub percent: Option<f64>,
+    /// How long clients may wait.
+    pub unanswered_for: Option<Interval>,
+}
+
+/// A name, in which `*` stands for any text.
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[serde(try_from = "String")]
+#[schemars(with = "String")]
+pub struct NameGlob(pub(super) glob::Pattern);
+
+impl TryFrom<String> for NameGlob {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<NameGlob, String> {
+        glob::Pattern::new(&text)
+            .map(NameGlob)
+            .map_err(|error| format!("invalid glob '{text}': {}", error.msg))
+    }
+}
+
 impl Slower {
     /// The highest tolerated 95th percentile of a tool with this usual one, in seconds.
     pub fn tolerated(&self, usual: f64) -> f64 {
@@ -141,6 +175,9 @@ thresholds! {
         within: Interval = minutes(15),
         /// How long clients may wait for a tool without a success, or else twice its longest success.
         unanswered_for: Interval = Interval(Duration::from_secs(90)),
+        /// Whether the user has set `failures` or `percent`. They then page whatever the failures are about.
+        #[serde(skip)]
+        is_fixed: bool = false,
     }
     /// A tool is slower than usual.
     Slower {

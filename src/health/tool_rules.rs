@@ -19,16 +19,19 @@ fn tools<'a>(facts: &Facts<'a>) -> impl Iterator<Item = (&'a Service, &'a String
         .flat_map(|(service, history)| history.tools.iter().map(move |(name, tool)| (service, name, tool)))
 }
 
-/// Finds the tools that keep failing, reject every call or do not answer. Each has one finding.
+/// Finds the tools that keep failing, reject every call or do not answer. Each has one finding, the most severe.
 pub fn failing(facts: &Facts<'_>) -> Vec<Finding> {
     let mut overdue = open_calls::overdue(facts);
     let mut all = Vec::new();
     for (service, name, tool) in tools(facts) {
         let calls = overdue.get_mut(service).and_then(|own| own.remove(name.as_str()));
-        let found = outage(facts, service, name, tool)
-            .or_else(|| rejecting(facts, service, name, tool))
-            .or_else(|| unanswered(facts, service, name, tool, &calls?));
-        all.extend(found);
+        let found = [
+            outage(facts, service, name, tool),
+            rejecting(facts, service, name, tool),
+            calls.and_then(|calls| unanswered(facts, service, name, tool, &calls)),
+            failing_in_words(facts, service, name, tool),
+        ];
+        all.extend(found.into_iter().flatten().min_by_key(|one| one.severity));
     }
 
     for (service, new_tools) in overdue {
@@ -42,7 +45,7 @@ pub fn failing(facts: &Facts<'_>) -> Vec<Finding> {
 
 /// Reports a tool that has worked, and has since rejected twice the failures that start an outage.
 fn rejecting(facts: &Facts<'_>, service: &Service, name: &str, tool: &ToolHistory) -> Option<Finding> {
-    let limits = facts.settings.limits.tool_failing;
+    let limits = facts.settings.tool_limits(service, Some(name));
     let streak = tool.errors_in_a_row.filter(|streak| facts.now - streak.until < nanos(limits.within.0))?;
     let errors = streak.rejected + streak.failures;
     if tool.last_success == 0
@@ -70,6 +73,24 @@ fn rejecting(facts: &Facts<'_>, service: &Service, name: &str, tool: &ToolHistor
     })
 }
 
+/// Reports a tool whose results were ordinary, and now all report an error without `isError`.
+fn failing_in_words(facts: &Facts<'_>, service: &Service, name: &str, tool: &ToolHistory) -> Option<Finding> {
+    let streak = tool.marked_in_a_row?;
+    let limits = facts.settings.tool_limits(service, Some(name));
+    if streak.failures / 2 < limits.failures || facts.now - streak.until >= nanos(limits.within.0) {
+        return None;
+    }
+
+    let problem =
+        format!("returns only error texts, {} since {}", streak.failures, past_time(streak.since, facts.now));
+    Some(Finding {
+        since: Some(streak.since),
+        cause: "They lack `isError`, so clients take them for results. `--results` makes the relay log them."
+            .to_owned(),
+        ..about_tool(Rule::ToolFailing, Severity::Warning, service, name, &problem)
+    })
+}
+
 /// Reports a tool with many overdue calls, or with one that takes twice its longest success while no other succeeds.
 fn unanswered(
     facts: &Facts<'_>,
@@ -78,7 +99,7 @@ fn unanswered(
     tool: &ToolHistory,
     calls: &OverdueCalls,
 ) -> Option<Finding> {
-    let many = facts.settings.limits.tool_failing.failures.min(MAX_OPEN_STARTS as u64);
+    let many = facts.settings.tool_limits(service, Some(name)).failures.min(MAX_OPEN_STARTS as u64);
     let is_many = calls.starts.len() as u64 >= many;
     let is_stalled = |since: &_| facts.now - since >= tool.longest_success.0.saturating_mul(2);
     let since = match is_many {
@@ -97,7 +118,7 @@ fn unanswered(
 }
 
 fn outage(facts: &Facts<'_>, service: &Service, name: &str, tool: &ToolHistory) -> Option<Finding> {
-    let limits = facts.settings.limits.tool_failing;
+    let limits = facts.settings.tool_limits(service, Some(name));
     let outage = tool.outage.as_ref().filter(|outage| outages::lasts(outage, limits, facts.now))?;
     let causes = ToolCounts::causes_of(tool.after(outage.new_cause_since.unwrap_or(outage.since) - 1));
     let mut cause = quote_causes(causes.map(|(_, cause)| (cause.latest.1.as_str(), cause.count)).collect());
@@ -109,7 +130,8 @@ fn outage(facts: &Facts<'_>, service: &Service, name: &str, tool: &ToolHistory) 
         count(own.failures.unsigned_abs(), "time")
     };
     let problem = format!("fails, {share} since {}", past_time(outage.since, facts.now));
-    let found = about_tool(Rule::ToolFailing, Severity::Failing, service, name, &problem);
+    let severity = if outage.urgency.pages() { Severity::Failing } else { Severity::Warning };
+    let found = about_tool(Rule::ToolFailing, severity, service, name, &problem);
     Some(Finding { since: Some(outage.since), cause, ..found })
 }
 

@@ -1,6 +1,7 @@
 //! The rule for a whole server: its clients try, and none is served.
 //!
-//! It counts the failed attempts of every tool, method and step since the latest success, and the calls that are overdue.
+//! It counts the failed attempts of every tool, method and step since the latest success, and the calls that are overdue. If
+//! some clients are served, the same rule applies to each kind of client.
 
 use std::cell::LazyCell;
 
@@ -10,23 +11,27 @@ use super::open_calls::{self, OverdueCalls};
 use super::phrases::{past_time, quote_causes};
 use super::{Facts, Finding, Rule, Severity, Subject};
 use crate::activity::causes::is_class;
-use crate::activity::conversation::attempts::{FailedAttempts, Step};
-use crate::activity::counts::{Service, ToolCounts};
+use crate::activity::conversation::attempts::{AttemptHistory, EMPTY_LIST, FailedAttempts, Step};
+use crate::activity::conversation::client_kinds::ClientKind;
+use crate::activity::counts::{Merge as _, Service, ToolCounts};
 use crate::activity::history::{ServiceHistory, ToolHistory};
+use crate::event::tool_calls::STATELESS_REVISION;
 use crate::event::{MINUTE, Nanos, nanos};
 use crate::wording::count;
 
 /// A client corrects its own mistake, and a server restarts, within this time.
 pub(super) const CORRECTION_TIME: Nanos = MINUTE;
+/// The kinds of client that a finding names.
+const NAMED_KINDS: usize = 2;
 
 /// Finds the servers that serve none of their clients. A finding is marginal if `reported` has one for each tool involved,
 /// and nothing else fails.
 pub fn find(facts: &Facts<'_>, reported: impl FnOnce() -> Vec<Finding>) -> Vec<Finding> {
-    let limits = facts.settings.limits.tool_failing;
     let overdue = open_calls::overdue(facts);
     let reported = LazyCell::new(reported);
 
     let check = |(service, history): (&Service, &ServiceHistory)| {
+        let limits = facts.settings.tool_limits(service, None);
         let attempts = &history.attempts;
         let failed = attempts.streak(facts.now, nanos(limits.within.0));
         let overdue = overdue.get(service).into_iter().flatten();
@@ -52,7 +57,10 @@ pub fn find(facts: &Facts<'_>, reported: impl FnOnce() -> Vec<Finding>) -> Vec<F
         let mut tools = history.tools.iter().filter(has_errors).map(|(name, _)| name).peekable();
         let is_reported = |name: &String| {
             let is_own = |one: &Finding| one.service == *service && one.tool() == Some(name);
-            reported.iter().any(|one| is_own(one) && one.severity == Severity::Failing)
+            // The rule for tools has weighed the failures of an outage against the tool's past.
+            let is_outage =
+                |one: &Finding| history.tools.get(name).is_some_and(|tool| tool.has_outage_since(one.since));
+            reported.iter().any(|one| is_own(one) && (one.severity == Severity::Failing || is_outage(one)))
         };
         let is_marginal = failed.requests == 0
             && (tools.peek().is_some() || !waiting.is_empty())
@@ -72,7 +80,70 @@ pub fn find(facts: &Facts<'_>, reported: impl FnOnce() -> Vec<Finding>) -> Vec<F
             ..Finding::new(Rule::RequestsRefused, severity, service, Subject::Service, why)
         })
     };
-    facts.state.history.services.iter().filter_map(check).collect()
+    let services = facts.state.history.services.iter();
+    services
+        .filter_map(|(service, history)| {
+            check((service, history)).or_else(|| locked_out_kinds(facts, service, history))
+        })
+        .collect()
+}
+
+/// Reports the kinds of client that were served and no longer are. It pages if no other kind is served.
+fn locked_out_kinds(facts: &Facts<'_>, service: &Service, history: &ServiceHistory) -> Option<Finding> {
+    let limits = facts.settings.tool_limits(service, None);
+    let mut locked_out = Vec::new();
+    let mut all = FailedAttempts::default();
+    for (kind, attempts) in &history.client_kinds.0 {
+        let failed = attempts.streak(facts.now, nanos(limits.within.0));
+        let has_lasted = attempts
+            .last_failure()
+            .zip(failed.first)
+            .is_some_and(|(last, first)| last - first >= CORRECTION_TIME);
+        if has_lasted && failed.requests >= limits.failures.max(attempts.progressing()) {
+            locked_out.push(kind);
+            all.merge(failed);
+        }
+    }
+    let since = all.first?;
+
+    let is_served = |(kind, attempts): (&ClientKind, &AttemptHistory)| {
+        // The old sessions of a locked-out client may look like another kind, which has never had a handshake: their calls have no
+        // name, or the revision that the server has chosen.
+        let may_be_old_session = attempts.last_served(Step::Initialize) == 0
+            && kind.revision.as_str() < STATELESS_REVISION
+            && (kind.name.is_empty() || locked_out.iter().any(|other| other.name == kind.name));
+        attempts.last_success() >= since && !locked_out.contains(&kind) && !may_be_old_session
+    };
+
+    // One user with an expired token, or without permissions, looks like this too.
+    let latest = all.latest.as_ref()?;
+    let is_about_credentials = matches!(latest.status, Some(401 | 403)) || latest.text == EMPTY_LIST;
+    let severity = if is_about_credentials || history.client_kinds.0.iter().any(is_served) {
+        Severity::Warning
+    } else {
+        Severity::Failing
+    };
+
+    let mut names = Vec::from_iter(locked_out.iter().take(NAMED_KINDS).map(ToString::to_string));
+    names.extend((locked_out.len() > NAMED_KINDS).then(|| "others".to_owned()));
+    let why = format!(
+        "no longer serves {}, {} since {}",
+        names.join(" and "),
+        describe_requests(&all)?,
+        past_time(since, facts.now)
+    );
+    Some(Finding {
+        since: Some(since),
+        cause: all.latest?.text,
+        ..Finding::new(Rule::RequestsRefused, severity, service, Subject::Service, why)
+    })
+}
+
+fn describe_requests(failed: &FailedAttempts) -> Option<String> {
+    let latest = failed.latest.as_ref().filter(|_| failed.requests > 0)?;
+    let status = latest.status.and_then(|code| StatusCode::from_u16(code).ok());
+    let status = status.map(|status| format!(" with {status}")).unwrap_or_default();
+    Some(format!("{} failed{status} {}", latest.name, count(failed.requests, "time")))
 }
 
 fn describe(failed: &FailedAttempts, unanswered: u64, is_refusing: bool) -> String {
@@ -82,12 +153,8 @@ fn describe(failed: &FailedAttempts, unanswered: u64, is_refusing: bool) -> Stri
     }
 
     let calls = failed.calls + failed.rejections;
-    let requests = failed.latest.as_ref().filter(|_| failed.requests > 0).map(|latest| {
-        let status = status.map(|status| format!(" with {status}")).unwrap_or_default();
-        format!("{} failed{status} {}", latest.name, count(failed.requests, "time"))
-    });
     let parts = [
-        requests,
+        describe_requests(failed),
         (calls > 0).then(|| format!("{} failed", count(calls, "call"))),
         (unanswered > 0).then(|| format!("{} unanswered", count(unanswered, "call"))),
     ];

@@ -7,8 +7,9 @@
 //! * A listing always closes its MCP session, even after an error.
 //! * A [`ProbeMode::Sessionless`] listing sends no handshake, and never uses or closes a session that the server names.
 
+pub mod answer_check;
+mod call_headers;
 mod stdio;
-mod tool_schema;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -26,6 +27,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::config::http_defaults;
 use crate::event::error_class::{METHOD_NOT_FOUND, is_about_session};
+use crate::event::tool_calls::STATELESS_REVISION;
 use crate::lexer::json_repair::parse_leniently;
 use crate::lexer::sse::{EventParser, EventPart};
 use crate::net::tasks;
@@ -35,13 +37,11 @@ use super::address::TlsFiles;
 use super::client::{describe_io_error, tls_config};
 use super::lenient;
 use super::tunnel::Tunnel;
+use answer_check::{Delivery, Expectation, OutputSchema, Verdict, Violation};
 use stdio::ServerProcess;
 
 /// The newest protocol version that begins with a handshake.
 const PROTOCOL: &str = "2025-11-25";
-
-/// The protocol version without a handshake, in which each request describes the client.
-const STATELESS_PROTOCOL: &str = "2026-07-28";
 
 /// Size limit for all responses combined. A thousand tools with long descriptions use half of it.
 const LARGEST: usize = 4 << 20;
@@ -63,9 +63,6 @@ const VERSION: HeaderName = HeaderName::from_static("mcp-protocol-version");
 
 /// Header that repeats the method of a stateless request.
 const METHOD: HeaderName = HeaderName::from_static("mcp-method");
-
-/// Header that repeats the tool of a stateless call.
-const NAME: HeaderName = HeaderName::from_static("mcp-name");
 
 /// The session id of a sessionless listing. No server knows it, whereas for a request without any id, Python's SDK and
 /// many handwritten servers create a session.
@@ -92,8 +89,8 @@ pub enum ProbeMode {
 pub struct ToolListing {
     /// Tools, in the server's order.
     pub tools: Vec<ToolInfo>,
-    /// The first violation of the protocol's schema, for which the official clients reject the list.
-    pub violation: Option<String>,
+    /// The method of the first answer that an official client rejects, and the reason.
+    pub violation: Option<(&'static str, Violation)>,
     /// Server name and version, if reported.
     pub server: ServerInfo,
     /// The protocol version the server chose.
@@ -104,16 +101,54 @@ pub struct ToolListing {
     pub endpoint: McpEndpoint,
 }
 
+impl ToolListing {
+    /// The violation as a sentence about the server.
+    pub fn rejection(&self) -> Option<Violation> {
+        let (method, violation) = self.violation.as_ref()?;
+        let clients =
+            if violation.is_tolerated { "an official client rejects" } else { "the official clients reject" };
+        let answer =
+            if *method == "tools/list" { "tool list".to_owned() } else { format!("answer to `{method}`") };
+        Some(Violation { text: format!("{clients} its {answer}: {}", violation.text), ..*violation })
+    }
+
+    /// The endpoint for sessions that call the listed tools.
+    pub fn to_calling_endpoint(&self) -> McpEndpoint {
+        let to_schemas = |info: &ToolInfo| {
+            let mut tool = info.to_value();
+            (
+                info.name.clone(),
+                ToolSchemas {
+                    output: OutputSchema::new(OutputSchema::text_of(&tool)),
+                    input: tool["inputSchema"].take(),
+                },
+            )
+        };
+        McpEndpoint {
+            schemas: Arc::new(self.tools.iter().map(to_schemas).into_map()),
+            ..self.endpoint.clone()
+        }
+    }
+}
+
+#[derive(Debug)]
+struct ToolSchemas {
+    input: Value,
+    output: OutputSchema,
+}
+
 /// A server's address, with the `Host` header and the kind of protocol that it accepts.
 #[derive(Clone, Debug)]
 pub struct McpEndpoint {
     route: Route,
     host: Option<HeaderValue>,
-    /// Whether requests use [`STATELESS_PROTOCOL`].
+    /// Whether requests use [`STATELESS_REVISION`].
     is_stateless: bool,
     mode: ProbeMode,
     /// Stays open for as long as the route needs it.
     tunnel: Option<Arc<Tunnel>>,
+    /// By the name of the tool.
+    schemas: Arc<BTreeMap<String, ToolSchemas>>,
 }
 
 #[derive(Clone, Debug)]
@@ -125,7 +160,14 @@ enum Route {
 
 impl McpEndpoint {
     fn new(route: Route) -> McpEndpoint {
-        McpEndpoint { route, host: None, is_stateless: false, mode: ProbeMode::Handshake, tunnel: None }
+        McpEndpoint {
+            route,
+            host: None,
+            is_stateless: false,
+            mode: ProbeMode::Handshake,
+            tunnel: None,
+            schemas: Arc::default(),
+        }
     }
 
     /// Lists the tools in a session of its own.
@@ -420,7 +462,7 @@ pub struct McpSession {
     remaining_bytes: usize,
     last_request_id: u64,
     /// See [`ToolListing::violation`].
-    violation: Option<String>,
+    violation: Option<(&'static str, Violation)>,
     /// A stdio server, from the first request on.
     process: Option<ServerProcess>,
 }
@@ -430,6 +472,10 @@ pub struct McpSession {
 struct RpcResponse {
     result: Option<Box<RawValue>>,
     error: Option<RpcError>,
+    #[serde(skip)]
+    text: Vec<u8>,
+    #[serde(skip)]
+    delivery: Delivery,
 }
 
 #[derive(Default, Deserialize)]
@@ -442,6 +488,11 @@ struct RpcError {
 }
 
 impl RpcResponse {
+    fn parse(text: Vec<u8>, delivery: Delivery) -> Result<RpcResponse, McpError> {
+        let members = serde_json::from_slice(&text).map_err(invalid_response)?;
+        Ok(RpcResponse { text, delivery, ..members })
+    }
+
     fn is_response(&self) -> bool {
         self.result.is_some() || self.error.is_some()
     }
@@ -476,7 +527,7 @@ struct ResultMeta {
 #[derive(Deserialize)]
 struct ToolsPage {
     tools: Vec<BTreeMap<String, Box<RawValue>>>,
-    #[serde(default, rename = "nextCursor", deserialize_with = "lenient::text")]
+    #[serde(default, rename = "nextCursor", deserialize_with = "lenient::value")]
     next: Option<String>,
 }
 
@@ -533,13 +584,10 @@ impl McpSession {
     /// Calls a tool. Returns the start of its error text if the result is a failure.
     pub async fn call_tool(&mut self, name: &str, arguments: &Value) -> Result<Option<String>, McpError> {
         self.remaining_bytes = LARGEST;
-        if self.endpoint.is_stateless {
-            self.headers.remove(NAME);
-            self.headers.extend(HeaderValue::from_str(name).map(|name| (NAME, name)));
-        }
+        self.violation = None;
         let result: CallResult =
             self.call("tools/call", json!({ "name": name, "arguments": arguments })).await?;
-        Ok(result.failure())
+        Ok(result.failure().or(self.violation.take().map(|(_, violation)| violation.text)))
     }
 
     /// Whether the server is known to have neither resources nor prompts.
@@ -641,7 +689,7 @@ impl McpSession {
         let discovered: Option<DiscoverResult> = self.call("server/discover", json!({})).await.ok();
         let tools = self.list_pages(discovered.is_some()).await?;
         let server = discovered.and_then(|result| result.meta.server.or(result.server)).unwrap_or_default();
-        let protocol = STATELESS_PROTOCOL.to_owned();
+        let protocol = STATELESS_REVISION.to_owned();
         Ok(ToolListing {
             tools,
             violation: self.violation.take(),
@@ -654,18 +702,25 @@ impl McpSession {
 
     /// Requests all pages of tools. If the peer `is_mcp_server`, an unknown method means that it has no tools.
     async fn list_pages(&mut self, is_mcp_server: bool) -> Result<Vec<ToolInfo>, McpError> {
-        let mut tools = Vec::new();
+        let mut tools: Vec<ToolInfo> = Vec::new();
         let mut params = json!({});
         for _ in 0..PAGES {
+            // Some servers end their list with an empty cursor. They then refuse it, or start again.
+            let may_have_ended = params["cursor"] == "";
             let page: ToolsPage = match self.call("tools/list", params).await {
                 Ok(page) => page,
+                Err(error) if may_have_ended && error.is_refused_request() => return Ok(tools),
                 Err(error) if is_mcp_server && error.is_unknown_method(self.endpoint.is_stateless) => {
                     return Ok(tools);
                 }
                 Err(error) => return Err(error),
             };
-            self.violation = self.violation.take().or_else(|| page.tools.iter().find_map(describe_violation));
-            tools.extend(page.tools.into_iter().filter_map(ToolInfo::from_members));
+            let more = Vec::from_iter(page.tools.into_iter().filter_map(ToolInfo::from_members));
+            if may_have_ended && more.iter().all(|new| tools.iter().any(|known| known.name == new.name)) {
+                return Ok(tools);
+            }
+
+            tools.extend(more);
             let Some(next) = page.next else { return Ok(tools) };
             params = json!({ "cursor": next });
         }
@@ -679,10 +734,10 @@ impl McpSession {
         mut params: Value,
     ) -> Result<T, McpError> {
         if self.endpoint.is_stateless {
-            self.headers.insert(VERSION, HeaderValue::from_static(STATELESS_PROTOCOL));
+            self.headers.insert(VERSION, HeaderValue::from_static(STATELESS_REVISION));
             self.headers.insert(METHOD, HeaderValue::from_static(method));
             params["_meta"] = json!({
-                "io.modelcontextprotocol/protocolVersion": STATELESS_PROTOCOL,
+                "io.modelcontextprotocol/protocolVersion": STATELESS_REVISION,
                 "io.modelcontextprotocol/clientInfo": client_info(),
                 "io.modelcontextprotocol/clientCapabilities": {},
             });
@@ -690,17 +745,35 @@ impl McpSession {
         self.last_request_id += 1;
         let request =
             json!({ "jsonrpc": "2.0", "id": self.last_request_id, "method": method, "params": params });
-        let RpcResponse { result, error } = match (self.send(&request).await?, &mut self.process) {
-            (Some(response), _) => self.read(response).await?,
-            (None, process) => {
-                let process = process.as_mut().expect("a message without an HTTP response went to a process");
-                process.receive(self.last_request_id, &mut self.remaining_bytes).await?
-            }
-        };
+        let RpcResponse { result, error, text, delivery } =
+            match (self.send(&request).await?, &mut self.process) {
+                (Some(response), _) => self.read(response).await?,
+                (None, process) => {
+                    let process =
+                        process.as_mut().expect("a message without an HTTP response went to a process");
+                    process.receive(self.last_request_id, &mut self.remaining_bytes).await?
+                }
+            };
         if let Some(RpcError { code, message }) = error {
             let message = http_defaults::body_excerpt(message.unwrap_or_default().as_bytes());
             return Err(McpError::Rpc { code: code.unwrap_or_default(), message });
         }
+
+        // A client falls back to the handshake if it cannot use the answer to `server/discover`.
+        if self.violation.is_none() && method != "server/discover" {
+            let revision =
+                self.headers.get(VERSION).and_then(|value| value.to_str().ok()).unwrap_or(PROTOCOL);
+            let output = params["name"]
+                .as_str()
+                .and_then(|tool| self.endpoint.schemas.get(tool))
+                .map(|own| &own.output);
+            if let Verdict::Rejected(violation) =
+                answer_check::check(Some(&text), Expectation { method, revision, delivery, output })
+            {
+                self.violation = Some((method, violation));
+            }
+        }
+
         let result = result.as_deref().map_or("null", RawValue::get);
         serde_json::from_str(result).map_err(|why| invalid_response(format!("{method}: {why}")))
     }
@@ -714,9 +787,16 @@ impl McpSession {
                 return self.process.insert(process).send(message).await.map(|()| None);
             }
         };
+        let mut headers = self.headers.clone();
+        if self.endpoint.is_stateless
+            && let Some(tool) = message["params"]["name"].as_str()
+        {
+            let schema = self.endpoint.schemas.get(tool).map_or(&Value::Null, |own| &own.input);
+            headers.extend(call_headers::of_call(tool, schema, &message["params"]["arguments"]));
+        }
         let request = client
             .post(url.clone())
-            .headers(self.headers.clone())
+            .headers(headers)
             .header(ACCEPT, "application/json, text/event-stream")
             .header(CONTENT_TYPE, "application/json")
             .body(message.to_string());
@@ -740,9 +820,8 @@ impl McpSession {
     async fn read(&mut self, mut response: Response) -> Result<RpcResponse, McpError> {
         let kind = response.headers().get(CONTENT_TYPE).map_or(&b""[..], HeaderValue::as_bytes);
         if !kind.to_ascii_lowercase().starts_with(b"text/event-stream") {
-            let body = self.read_all(response).await?;
-            let message = serde_json::from_slice::<RpcResponse>(&body);
-            let message = message.map_err(invalid_response)?;
+            let delivery = Delivery::of_body(kind);
+            let message = RpcResponse::parse(self.read_all(response).await?, delivery)?;
             let nothing = || invalid_response("neither a result nor an error");
             return Some(message).filter(RpcResponse::is_response).ok_or_else(nothing);
         }
@@ -752,8 +831,8 @@ impl McpSession {
             events.push(&piece, |part| match part {
                 EventPart::Data(more) => data.extend_from_slice(more),
                 EventPart::End { .. } if answer.is_some() => {}
-                EventPart::End { .. } => {
-                    answer = serde_json::from_slice(&std::mem::take(&mut data))
+                EventPart::End { name, .. } => {
+                    answer = RpcResponse::parse(std::mem::take(&mut data), Delivery::of_event(name))
                         .ok()
                         .filter(RpcResponse::is_response);
                 }
@@ -794,15 +873,6 @@ impl McpSession {
             drop(timeout(CLOSE_TIMEOUT, request.send()).await);
         }
     }
-}
-
-fn describe_violation(members: &BTreeMap<String, Box<RawValue>>) -> Option<String> {
-    let parse = |key: &String| Some((key.clone(), parse_leniently(members[key].get().as_bytes())?));
-    let tool = Value::Object(members.keys().filter_map(parse).into_members());
-
-    let violation = tool_schema::find_violation(&tool)?;
-    let text = format!("in the tool {}, {violation}", tool["name"].as_str().unwrap_or("without a name"));
-    Some(http_defaults::body_excerpt(text.as_bytes()))
 }
 
 fn client_info() -> Value {

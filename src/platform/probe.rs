@@ -17,6 +17,7 @@ use futures_util::stream::FuturesUnordered;
 use reqwest::Url;
 use tokio::time::Instant;
 
+use super::mcp::answer_check::Violation;
 use super::mcp_detection::{DATABASE_PORTS, is_database, is_evident};
 use super::select::ResolvedSelection;
 use crate::config::http_defaults::without_secrets;
@@ -71,6 +72,8 @@ pub struct Probe {
     pub names: Vec<String>,
     /// Whether the server has no tools, resources or prompts.
     pub offers_nothing: bool,
+    /// Why a client would not get as far as the probe.
+    pub rejection: Option<Violation>,
     /// Probe duration.
     pub took: Duration,
 }
@@ -302,6 +305,7 @@ impl Prober {
                     tools: Some(offer.tools.len()),
                     names,
                     offers_nothing,
+                    rejection: offer.rejection(),
                     took: offer.took,
                 }))
             }

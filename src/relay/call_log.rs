@@ -16,15 +16,17 @@ use super::call_table::{
     AccessRequest, Call, CallEnd, CallEvent, Channel, MAX_TEXT, Notice, Reporter, Scope, ServerExit, masked,
 };
 use super::log_queue::{ATOMIC_WRITE, LogQueue};
-use super::scanner::{Answer, MAX_TOOL_BYTES};
+use super::scanner::MAX_TOOL_BYTES;
 use crate::activity::conversation::starts::{MAX_STDERR, ProblemKind, describe_exit, last_lines};
 use crate::activity::tool_lists::{ChangeKind, MAX_LISTED_TOOLS, ToolChange, ToolList};
 use crate::event::time::TimeWriter;
-use crate::event::tool_calls::LOCKED_OUT;
-use crate::event::tool_calls::NAME_MAX;
-use crate::event::{Nanos, unix_now};
+use crate::event::tool_calls::{
+    ABOUT_INPUT, ERROR_MARK, LISTED_TOOLS, LOCKED_OUT, NAME_MAX, TIMED_OUT, TOLERATED, VIOLATION,
+};
+use crate::event::{ErrorClass, Nanos, unix_now};
 use crate::lexer::escape::escape_into;
 use crate::masking::mask_text;
+use crate::platform::mcp::answer_check::Verdict;
 use crate::text::human::clean;
 
 /// Maximum escaped length of a short value. Three of them, two names and three texts leave 800 bytes for the rest.
@@ -174,11 +176,17 @@ impl CallLog {
         self.queue.push(line.finish(), true);
     }
 
-    fn report_exit(&mut self, exit: ServerExit<'_>) {
+    fn report_exit(&mut self, exit: ServerExit<'_>, is_problem: bool) {
         let stderr = mask_text(&clean(exit.stderr, true));
         let stderr = stderr.trim_end();
-        let mut line = self.notice("error", &describe_exit(Some(exit.code), stderr));
-        line.word("mcpp.problem", ProblemKind::Exit.as_str());
+        let mut line = if is_problem {
+            self.notice("error", &describe_exit(Some(exit.code), stderr))
+        } else {
+            self.notice("info", "the server exited after `server/discover`, as older ones may")
+        };
+        if is_problem {
+            line.word("mcpp.problem", ProblemKind::Exit.as_str());
+        }
         line.raw("process.exit.code", exit.code);
         // Escapes at most double these lines.
         line.text("mcpp.stderr", last_lines(stderr), 2 * MAX_STDERR);
@@ -271,7 +279,14 @@ impl CallLog {
             line.text("mcp.resource.uri", &masked(&call.uri), MAX_TEXT);
         }
         match event {
-            CallEvent::Ended(end) => add_outcome(&mut line, end, self.options.errors || problem.is_some()),
+            CallEvent::Ended(end) => {
+                add_outcome(&mut line, end, self.options.errors || problem.is_some());
+                if end.error.is_none()
+                    && let Some(tools) = end.response.and_then(|answer| call.listed_tools(answer))
+                {
+                    line.raw(LISTED_TOOLS, tools);
+                }
+            }
             CallEvent::Running(elapsed) => line.milliseconds("mcpp.elapsed_ms", *elapsed),
             _ => {}
         }
@@ -330,6 +345,20 @@ fn add_outcome(line: &mut Line, end: &CallEnd<'_>, has_error_text: bool) {
     if has_error_text && (end.error.is_some() || end.is_locked_out) {
         line.text("error.message", &masked(end.text), MAX_TEXT);
     }
+    if end.has_timed_out {
+        line.raw(TIMED_OUT, true);
+    }
+    match &end.verdict {
+        Verdict::Accepted => {}
+        Verdict::Unchecked(reason) => line.word("mcpp.unchecked", reason.as_str()),
+        Verdict::Rejected(violation) => {
+            line.text("error.message", &violation.text, MAX_TEXT);
+            line.raw(VIOLATION, true);
+            if violation.is_tolerated {
+                line.raw(TOLERATED, true);
+            }
+        }
+    }
     if let Some(code) = end.code {
         line.word("rpc.response.status_code", code);
     }
@@ -341,6 +370,22 @@ fn add_outcome(line: &mut Line, end: &CallEnd<'_>, has_error_text: bool) {
     }
     if let Some(response) = end.response {
         line.raw("mcpp.response.size", response.size);
+    }
+}
+
+/// Adds what the text of a tool's answer shows, which is not logged by default.
+fn add_marks(line: &mut Line, call: &Call, end: &CallEnd<'_>) {
+    let Some(answer) = end.response.and_then(|response| response.answer.as_ref()) else { return };
+    match end.error {
+        Some(ErrorClass::Tool | ErrorClass::Protocol) if call.is_subject_of(end.text) => {
+            line.raw(ABOUT_INPUT, true)
+        }
+        None if answer.reports_failure() => {
+            line.raw("mcpp.result.success", false);
+            line.raw(ERROR_MARK, true);
+        }
+        None if answer.has_error_mark() => line.raw(ERROR_MARK, true),
+        _ => {}
     }
 }
 
@@ -367,10 +412,7 @@ impl Reporter for CallLog {
             match &event {
                 CallEvent::Ended(end) => {
                     add_outcome(&mut line, end, self.options.errors);
-                    let answer = end.response.and_then(|response| response.answer.as_ref());
-                    if end.error.is_none() && answer.is_some_and(Answer::reports_failure) {
-                        line.raw("mcpp.result.success", false);
-                    }
+                    add_marks(&mut line, call, end);
                     let result = end.response.map(|response| masked(&response.excerpt));
                     line.text("gen_ai.tool.call.result", &result.unwrap_or_default(), MAX_TEXT);
                 }
@@ -399,7 +441,8 @@ impl Reporter for CallLog {
             Notice::Access { request, channel, has_failed } => {
                 self.report_access(request, channel, has_failed)
             }
-            Notice::Exited(exit) => self.report_exit(exit),
+            Notice::Exited(exit) => self.report_exit(exit, true),
+            Notice::ExitedOnDiscovery(exit) => self.report_exit(exit, false),
             Notice::UnreadList => {
                 let text = format!(
                     "cannot watch the tool list for changes: it is invalid, or has over {MAX_LISTED_TOOLS} tools or one of over {} KiB",

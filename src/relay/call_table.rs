@@ -13,6 +13,7 @@ mod listing;
 mod progress;
 mod refusals;
 mod sessions;
+mod verdicts;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,14 +30,17 @@ use crate::activity::conversation::{INITIALIZED, WORK_METHODS};
 use crate::activity::tool_lists::{ToolChange, ToolList};
 use crate::event::ErrorClass;
 use crate::event::error_class::{ELICITATION_REQUIRED, INVALID_PARAMS};
-use crate::event::tool_calls::NAME_MAX;
+use crate::event::tool_calls::{NAME_MAX, STATELESS_REVISION};
 use crate::masking::mask_text;
+use crate::platform::mcp::answer_check::{Delivery, Verdict};
 pub use access::AccessRequest;
+use handshake::Opening;
 pub use handshake::ServerExit;
 use listing::Lists;
 use progress::CallProgress;
 use refusals::Refusal;
 use sessions::Session;
+use verdicts::ListedSchemas;
 
 /// Age at which an open call is reported as running.
 const RUNNING_AFTER: Duration = Duration::from_secs(10);
@@ -59,6 +63,8 @@ const RESUME_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long a call waits for a cancellation after its client has closed the connection.
 const CANCELLATION_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// How long a list of tools waits for its client to follow an empty cursor.
+const CURSOR_TIMEOUT: Duration = Duration::from_secs(10);
 /// The method of a tool call.
 const TOOL_CALL: &str = "tools/call";
 
@@ -68,11 +74,8 @@ const MAX_LABEL: usize = 64;
 /// Bytes kept of masked arguments, results and error texts.
 pub const MAX_TEXT: usize = 800;
 
-/// The first revision without sessions. In it, closing the connection cancels a call.
-const STATELESS_REVISION: &str = "2026-07-28";
-
 /// The range in which a request id is unique.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Scope {
     /// A stdio server.
     #[default]
@@ -106,6 +109,10 @@ pub struct Channel {
     pub status: Option<StatusCode>,
     /// The words in the body of an HTTP error, unmasked, once it has ended.
     pub error_text: Box<[u8]>,
+    /// The hash of the request's path and query.
+    pub target: u64,
+    /// How the current message of the server has arrived.
+    pub delivery: Delivery,
 }
 
 /// What is known about a session's client.
@@ -134,6 +141,10 @@ pub struct Call {
     pub is_probe: bool,
     /// The hash of the cursor of a request for a later page.
     cursor: Option<u64>,
+    /// See [`Channel::target`].
+    target: u64,
+    /// See [`Message::argument_values`]. They are never logged.
+    argument_values: Vec<Vec<u8>>,
     /// The start of the JSON-RPC id.
     pub id: Box<str>,
     /// The scope of the id.
@@ -209,6 +220,10 @@ pub struct CallEnd<'a> {
     pub problem: Option<ProblemKind>,
     /// Whether it is a refusal that keeps a client out.
     pub is_locked_out: bool,
+    /// What a client makes of an answer that reports no error.
+    pub verdict: Verdict,
+    /// Whether the client has cancelled the call because its timeout has expired.
+    pub has_timed_out: bool,
 }
 
 /// A change of a call.
@@ -253,6 +268,8 @@ pub enum Notice<'a> {
     Sessions(usize),
     /// The server has exited before the end of the handshake.
     Exited(ServerExit<'a>),
+    /// It has exited after nothing but `server/discover`.
+    ExitedOnDiscovery(ServerExit<'a>),
 }
 
 /// Receives the changes of calls.
@@ -307,6 +324,12 @@ pub struct CallTable<R> {
     /// The last reported number of open sessions and its time, unless it was 0.
     reported_sessions: Option<(usize, Instant)>,
     lists: Lists,
+    schemas: ListedSchemas,
+    opening: Opening,
+    /// Whether the server has answered as one of the stateless revision.
+    speaks_stateless: bool,
+    /// Whether a stdio server's answer to `initialize` was rejected. A client that continues does not check its handshake.
+    has_rejected_greeting: bool,
     /// Whether the server has sent any response.
     has_answered: bool,
     /// Whether it has sent more than the result of `initialize`.
@@ -338,6 +361,10 @@ impl<R: Reporter> CallTable<R> {
             sessions: BTreeMap::new(),
             reported_sessions: None,
             lists: Lists::default(),
+            schemas: ListedSchemas::default(),
+            opening: Opening::Silent,
+            speaks_stateless: false,
+            has_rejected_greeting: false,
             has_answered: false,
             has_passed_greeting: false,
             has_seen_tool_call: false,
@@ -387,7 +414,14 @@ impl<R: Reporter> CallTable<R> {
                         }
                         self.relink(serial, |call| call.request = None)
                     }
-                    Some(serial) => self.fail(serial, ErrorClass::Cancelled, None, now),
+                    Some(serial) => {
+                        let end = CallEnd {
+                            error: Some(ErrorClass::Cancelled),
+                            has_timed_out: message.names_timeout,
+                            ..CallEnd::default()
+                        };
+                        self.end(serial, end, Some(now))
+                    }
                     None => {}
                 }
             }
@@ -427,7 +461,8 @@ impl<R: Reporter> CallTable<R> {
                 return self.await_repetition(serial, channel, Some(answer), now);
             }
             if !is_handle || message.task.id.is_empty() {
-                let end = CallEnd { status: channel.status, response: Some(message), ..outcome(answer) };
+                let mut end = CallEnd { status: channel.status, response: Some(message), ..outcome(answer) };
+                self.judge(serial, channel, message, &mut end);
                 if end.error != Some(ErrorClass::UnknownTool) {
                     self.learn_tool(serial);
                 }
@@ -468,11 +503,12 @@ impl<R: Reporter> CallTable<R> {
             _ if names_missing_item(&answer.text) => ErrorClass::InvalidParams,
             _ => ErrorClass::Protocol,
         });
-        let end = CallEnd { error, status: channel.status, response: Some(message), ..outcome(answer) };
+        let mut end = CallEnd { error, status: channel.status, response: Some(message), ..outcome(answer) };
+        self.judge(serial, channel, message, &mut end);
         if let Some(request) =
             self.end_call(serial, end, Some(now)).filter(|call| call.method == "tools/list")
         {
-            self.on_tools_page(&request, message, now);
+            self.on_tools_page(request, message, now);
         }
     }
 
@@ -606,6 +642,7 @@ impl<R: Reporter> CallTable<R> {
     /// Reports calls that have been open for long, and ends those past their deadline.
     pub fn tick(&mut self, now: Instant) {
         self.collect_progress();
+        self.end_unfollowed_lists(now, CURSOR_TIMEOUT);
 
         let mut expired = Vec::new();
         for call in self.calls.values_mut() {
@@ -645,6 +682,7 @@ impl<R: Reporter> CallTable<R> {
         while let Some((&serial, _)) = self.calls.first_key_value() {
             self.abandon(serial, now);
         }
+        self.end_unfollowed_lists(now, Duration::ZERO);
         self.sessions.clear();
         self.count_sessions(now);
     }
@@ -689,6 +727,8 @@ impl<R: Reporter> CallTable<R> {
             credentials: channel.credentials,
             is_probe: channel.is_probe,
             cursor: message.cursor,
+            target: channel.target,
+            argument_values: message.argument_values.clone(),
             id: truncated(&id.text, MAX_LABEL),
             scope: channel.scope,
             peer,
@@ -710,6 +750,7 @@ impl<R: Reporter> CallTable<R> {
             call.next_report = now + OVERDUE_AFTER;
         }
         call.earlier = self.withdraw_repeated(&call).map(Box::new);
+        self.opening = self.opening.after(&call);
         self.has_seen_tool_call |= call.is_tool_call();
         self.insert(call);
     }
@@ -799,6 +840,7 @@ impl<R: Reporter> CallTable<R> {
         let is_tools_text = end.code.is_none() && end.status.is_some_and(|status| status.is_success());
         let text = if is_tools_text { &[] } else { end.text };
         if call.progress.excuses(end.error)
+            || call.leads_to_handshake(&end)
             || end.error.is_some() && self.is_outside_session(call, end.status, text)
         {
             self.withdraw(serial);

@@ -4,12 +4,15 @@
 //! * A member counts only at its own depth, so arguments and results cannot imitate one.
 //! * Memory is bounded: every value is truncated, and the nesting of skipped values is only a counter.
 //!
-//! It does not validate. Text that cannot be a message is ignored until [`Scanner::reset`].
+//! It does not validate, but keeps a short message's text for that. Text that cannot be a message is ignored until [`Scanner::reset`].
 
 mod tools_page;
 
+use std::ops::RangeInclusive;
+
 use xxhash_rust::xxh3::xxh3_64;
 
+use crate::event::ErrorClass;
 use crate::lexer::escape::unescape_into;
 use crate::lexer::json;
 use crate::lexer::sse::append_up_to;
@@ -20,6 +23,12 @@ const MAX_SCALAR: usize = 2400;
 
 /// Bytes kept of arguments or a result. Far more than is logged, so that a secret is masked before it is truncated.
 const MAX_EXCERPT: usize = 8 << 10;
+
+/// The longest message whose text is kept.
+const MAX_KEPT_BYTES: usize = 256 << 10;
+/// The most arguments that are kept, and their lengths. A shorter one is in a text by chance.
+const MAX_ARGUMENTS: usize = 8;
+const ARGUMENT_LENGTHS: RangeInclusive<usize> = 3..=256;
 
 /// The members of one message. Texts are unescaped; an absent one is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -34,12 +43,14 @@ pub struct Message {
     pub name: Vec<u8>,
     /// `params.uri`.
     pub uri: Vec<u8>,
-    /// The hash of `params.cursor` or `result.nextCursor`, unless it is empty.
+    /// The hash of `params.cursor` or `result.nextCursor`.
     pub cursor: Option<u64>,
     /// `result.tools`.
     pub tools: Option<ToolsPage>,
     /// `params.requestId`, the subject of a cancellation.
     pub cancelled_id: Option<RequestId>,
+    /// Whether `params.reason` speaks of a timeout.
+    pub names_timeout: bool,
     /// `progressToken`, in the `_meta` of a request or the `params` of a notification.
     pub progress_token: Option<RequestId>,
     /// The name in `clientInfo`.
@@ -58,6 +69,10 @@ pub struct Message {
     pub excerpt: Vec<u8>,
     /// Length in bytes.
     pub size: u64,
+    /// The whole message, unless it is too long.
+    pub text: Option<Vec<u8>>,
+    /// The first short texts and numbers in `params.arguments` and its lists.
+    pub argument_values: Vec<Vec<u8>>,
 }
 
 /// A request's id as written: `3` is not `"3"`, and integers may exceed 2^53.
@@ -85,6 +100,35 @@ pub struct Answer {
 }
 
 impl Answer {
+    /// Whether the result's text begins as a caught exception does.
+    pub fn has_error_mark(&self) -> bool {
+        const MARKS: [&str; 9] = [
+            "error",
+            "exception",
+            "failed",
+            "fatal",
+            "traceback",
+            "an error",
+            "unexpected error",
+            "[error",
+            "❌",
+        ];
+        let text = self.text.trim_ascii_start();
+        let starts_with = |mark: &&str| {
+            text.split_at_checked(mark.len()).is_some_and(|(start, rest)| {
+                start.eq_ignore_ascii_case(mark.as_bytes())
+                    && !rest.first().is_some_and(u8::is_ascii_alphanumeric)
+            })
+        };
+        let error = text
+            .strip_prefix(b"{")
+            .and_then(|members| members.trim_ascii_start().strip_prefix(b"\"error\":"));
+        MARKS.iter().any(starts_with)
+            || error.is_some_and(
+                |value| matches!(value.trim_ascii_start(), [b'"' | b'{', next, ..] if !b"\"}".contains(next)),
+            )
+    }
+
     /// Whether the result reports a failure in its own words, which is none for a client unless it has `isError`.
     pub fn reports_failure(&self) -> bool {
         let text = &self.text;
@@ -139,7 +183,10 @@ enum Member {
     Tools,
     Tool,
     Arguments,
+    Argument,
+    ArgumentItem,
     CancelledId,
+    Reason,
     ProgressToken,
     Meta,
     ClientInfo,
@@ -180,7 +227,9 @@ impl Member {
             (Params, b"cursor") | (OWN_RESULT, b"nextCursor") => Cursor,
             (OWN_RESULT, b"tools") => Tools,
             (Params, b"arguments") => Arguments,
+            (Arguments, _) => Argument,
             (Params, b"requestId") => CancelledId,
+            (Params, b"reason") => Reason,
             (Params | Meta, b"progressToken") => ProgressToken,
             (Params, b"_meta") => Meta,
             (Params, b"clientInfo") | (Meta, b"io.modelcontextprotocol/clientInfo") => ClientInfo,
@@ -211,6 +260,7 @@ impl Member {
         match self {
             Member::Batch => Some(Member::Message),
             Member::Tools => Some(Member::Tool),
+            Member::Argument => Some(Member::ArgumentItem),
             Member::Content(owner) => Some(Member::ContentItem(owner)),
             _ => None,
         }
@@ -223,6 +273,7 @@ impl Member {
             self,
             Message
                 | Params
+                | Arguments
                 | Meta
                 | ClientInfo
                 | Result(_)
@@ -336,6 +387,7 @@ impl Scanner {
                     }
                     if closed == Some(Member::Message) {
                         self.message.size = self.piece_offset + at as u64 + 1 - self.message_offset;
+                        self.keep_text(&piece[..=at]);
                         on_message(std::mem::take(&mut self.message));
                     }
                 }
@@ -352,7 +404,19 @@ impl Scanner {
         if let Some(text) = &mut self.tool {
             append_up_to(text, &piece[tool_start..], MAX_TOOL_BYTES);
         }
+        if self.open.contains(&Member::Message) {
+            self.keep_text(piece);
+        }
         self.piece_offset += piece.len() as u64;
+    }
+
+    /// Adds the part of the current message that is in the start of the current piece.
+    fn keep_text(&mut self, piece: &[u8]) {
+        let own = &piece[self.message_offset.saturating_sub(self.piece_offset) as usize..];
+        self.message.text.take_if(|text| text.len() + own.len() > MAX_KEPT_BYTES);
+        if let Some(text) = &mut self.message.text {
+            text.extend_from_slice(own);
+        }
     }
 
     /// The meaning of the value that begins here; `None` if a key is expected.
@@ -372,7 +436,10 @@ impl Scanner {
             return false;
         };
         match member {
-            Member::Message => (self.message, self.message_offset) = (Message::default(), offset),
+            Member::Message => {
+                (self.message, self.message_offset) =
+                    (Message { text: Some(Vec::new()), ..Message::default() }, offset)
+            }
             Member::TaskHandle => self.message.task.is_handle = true,
             Member::Tools if !is_object => self.message.tools = Some(ToolsPage::default()),
             Member::Result(owner) => _ = self.message.answer_of(owner),
@@ -480,6 +547,7 @@ impl Message {
             Member::JsonRpc => self.is_json_rpc = true,
             Member::Id => self.id = id(),
             Member::CancelledId => self.cancelled_id = id(),
+            Member::Reason => self.names_timeout = ErrorClass::from_text(value) == ErrorClass::Timeout,
             Member::ProgressToken => self.progress_token = id(),
             Member::Success => {
                 self.answer_of(Owner::Message).denies_success |= !is_string && value == b"false"
@@ -487,7 +555,14 @@ impl Message {
             Member::Method => self.method = text(),
             Member::Name => self.name = text(),
             Member::Uri => self.uri = text(),
-            Member::Cursor => self.cursor = (!is_null && !value.is_empty()).then(|| xxh3_64(value)),
+            Member::Argument | Member::ArgumentItem
+                if self.argument_values.len() < MAX_ARGUMENTS
+                    && ARGUMENT_LENGTHS.contains(&value.len())
+                    && (is_string || number().is_some()) =>
+            {
+                self.argument_values.push(value.to_vec())
+            }
+            Member::Cursor => self.cursor = (!is_null).then(|| xxh3_64(value)),
             Member::Client => self.client = text(),
             Member::Version => self.version = text(),
             Member::Traceparent => self.traceparent = text(),

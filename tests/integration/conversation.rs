@@ -284,6 +284,67 @@ fn lists_of_other_clients_other_orders_and_first_pages_are_no_change() {
 }
 
 #[test]
+fn an_empty_cursor_continues_a_list_if_its_client_follows_it() {
+    let first = [
+        request(1, "tools/list", json!({})),
+        answer(1, json!({ "tools": [tool("add", "Adds.")], "nextCursor": "" })),
+    ];
+    let next = |name: &str| {
+        [
+            request(2, "tools/list", json!({ "cursor": "" })),
+            answer(2, json!({ "tools": [tool(name, "Adds.")] })),
+        ]
+    };
+    for (rest, tools) in [(&[][..], 1), (&next("add"), 1), (&next("ship"), 2)] {
+        let report = analyze(&session("desk", &[], &[&first, rest].concat()));
+        assert_eq!(report["tool_lists"][0]["tools"], tools, "{rest:?}");
+        assert_eq!(rows(&report, "tool_changes", &["tool"]), [""; 0]);
+    }
+}
+
+#[test]
+fn an_exit_at_the_first_request_is_a_failed_start_unless_that_discovers_the_revision() {
+    for (method, problems) in [("server/discover", 0), ("initialize", 1)] {
+        let wrapped =
+            mcpp(["wrap", "--", "sh", "-c", "read -r _; exit 1"]).stdin(request(1, method, json!({})) + "\n");
+        assert_eq!(
+            rows(&analyze(&wrapped.output().stderr), "start_problems", &["cause"]).len(),
+            problems,
+            "{method}"
+        );
+    }
+}
+
+#[test]
+fn a_line_shows_what_an_answer_is_like_without_its_text() {
+    let mut typed = tool("typed", "Has a schema.");
+    typed["outputSchema"] = json!({ "type": "object" });
+    let listed = listing(&[&[tool("read", "Reads."), typed]]);
+
+    for (name, answer, mark) in [
+        ("read", result(1, "cannot open HUSH.md", true), Some(r#""mcpp.about_input":true"#)),
+        ("read", result(1, "502 for /files/HUSH.md", true), None),
+        ("read", result(1, "the HUSH database is down", true), None),
+        ("read", result(1, "Error: HUSH", false), Some(r#""mcpp.result.error_mark":true"#)),
+        ("read", result(1, "Errors of HUSH: none", false), None),
+        ("read", result(1, &"HUSH".repeat(70_000), false), Some(r#""mcpp.unchecked":"size""#)),
+        ("unlisted", result(1, "HUSH", false), Some(r#""mcpp.unchecked":"schema""#)),
+        ("typed", result(1, "HUSH", false), Some(r#""mcpp.violation":true"#)),
+    ] {
+        let call = request(1, "tools/call", json!({ "name": name, "arguments": { "paths": ["HUSH.md"] } }));
+        let log = session("desk", &[], &[&listed[..], &[call, answer]].concat());
+        let marks = ["about_input", "error_mark", "unchecked", "violation"]
+            .iter()
+            .filter(|key| log.contains(*key))
+            .count();
+        assert!(
+            marks == mark.iter().len() && mark.is_none_or(|mark| log.contains(mark)) && !log.contains("HUSH"),
+            "{log}"
+        );
+    }
+}
+
+#[test]
 fn a_list_of_many_lines_is_compared_whole() {
     let tools = |range: std::ops::Range<u32>| {
         Vec::from_iter(range.map(|number| tool(&format!("tool_{number}"), "Works.")))
@@ -323,7 +384,7 @@ import json, sys
 print("a banner", file=sys.stderr)
 for line in sys.stdin:
     request = json.loads(line)
-    tool = {"name": "who", "description": sys.argv[1], "inputSchema": {}, "annotations": {"readOnlyHint": True}}
+    tool = {"name": "who", "description": sys.argv[1], "inputSchema": {"type": "object"}, "annotations": {"readOnlyHint": True}}
     results = {
         "initialize": {"protocolVersion": "2025-11-25", "capabilities": {"tools": {}}, "serverInfo": {"name": "a", "version": "1"}},
         "tools/list": {"tools": [tool]},

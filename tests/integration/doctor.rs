@@ -113,8 +113,10 @@ class Handler(http.server.BaseHTTPRequestHandler):
         is_local = self.connection.getsockname()[0].startswith("127.")
         is_refused = is_local and not self.headers["Host"].startswith("localhost")
         result = {"protocolVersion": "2025-11-25", "tools": [{"name": "add", "inputSchema": {"type": "object"}}]}
-        body = "invalid Host header" if is_refused else json.dumps({"id": request.get("id"), "result": result})
+        result |= {"capabilities": {}, "serverInfo": {"name": "shop", "version": "1"}}
+        body = "invalid Host header" if is_refused else json.dumps({"jsonrpc": "2.0", "id": request.get("id"), "result": result})
         self.send_response(403 if is_refused else 200)
+        self.send_header("Content-Type", "application/json")
         self.end_headers()
         self.wfile.write(body.encode())
 http.server.ThreadingHTTPServer(("0.0.0.0", 8000), Handler).serve_forever()

@@ -55,10 +55,11 @@ fn strict(requests: &RecordedRequest) -> HttpReply {
             json!({ "jsonrpc": "2.0", "id": null, "error": { "code": -32600, "message": "no session" } });
         return HttpReply::json(400, &error);
     }
+    let tool = |name: &str| json!({ "name": name, "inputSchema": { "type": "object" } });
     let result = match (method, request["params"]["cursor"].as_str()) {
         ("initialize", _) => mcp::initialize_result("2025-03-26"),
-        ("tools/list", None) => json!({ "tools": [{ "name": "a" }, { "name": "b" }], "nextCursor": "2" }),
-        ("tools/list", Some("2")) => json!({ "tools": [{ "name": "c" }] }),
+        ("tools/list", None) => json!({ "tools": [tool("a"), tool("b")], "nextCursor": "2" }),
+        ("tools/list", Some("2")) => json!({ "tools": [tool("c")] }),
         _ => return HttpReply::status(if requests.method == "DELETE" { 200 } else { 202 }),
     };
     let note = json!({ "jsonrpc": "2.0", "method": "notifications/message", "params": { "data": "x" } });
@@ -202,7 +203,9 @@ fn tools_are_shown_as_reported() {
             .args(more)
             .output()
             .assert_code(0)
-            .assert_no_stderr()
+            .assert_stderr_contains(
+                "an official client rejects its tool list: in the tool read, `title` is null",
+            )
     };
     let offer = json_of(&ask(&["--format", "json"]));
     assert_eq!(names(&offer), ["read", &long]);
@@ -359,4 +362,26 @@ fn refused_host_header_is_replaced_by_localhost() {
         assert_eq!(names(&json_of(&tools(local, &["--format", "json"]).assert_code(0))), ["a", "b", "c"]);
     }
     tools(|_| HttpReply::status(421), &[]).assert_code(1).assert_stderr_contains("421");
+}
+
+#[test]
+fn an_empty_cursor_is_followed_unless_the_list_starts_again() {
+    for (second, expected) in [("b", &["a", "b"][..]), ("a", &["a"])] {
+        let server = move |http: &RecordedRequest| {
+            let request = mcp::request(http);
+            let name = if request["params"]["cursor"] == "" { second } else { "a" };
+            if request["method"] != "tools/list" {
+                return mcp::handle_request(http, &json!([]));
+            }
+            HttpReply::json(
+                200,
+                &mcp::respond(&request, json!({ "tools": [{ "name": name }], "nextCursor": "" })),
+            )
+        };
+        let output = tools(server, &["--format", "json"]).assert_code(0);
+        assert_eq!(names(&json_of(&output)), expected);
+        output.assert_stderr_contains(
+            "the official clients reject its tool list: in the tool a, `inputSchema` is missing",
+        );
+    }
 }

@@ -87,7 +87,7 @@ impl Exchange {
         let length = body.len();
         write!(
             self.server,
-            "HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: {length}\r\n{headers}\r\n{body}"
+            "HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: {length}\r\n{headers}Content-Type: application/json\r\n\r\n{body}"
         )
         .unwrap();
         read_until(&mut self.client, &format!("\r\n\r\n{body}")).to_lowercase()
@@ -319,7 +319,12 @@ fn http2_client_reaches_an_http1_server() {
                 request.contains("host: shop:9000\r\n") && request.contains("cookie: a=1; b=2\r\n"),
                 "{request}"
             );
-            write!(server, "HTTP/1.0 200 OK\r\n\r\n{}", result(1, "3", false)).unwrap();
+            write!(
+                server,
+                "HTTP/1.0 200 OK\r\nContent-Type: application/json\r\n\r\n{}",
+                result(1, "3", false)
+            )
+            .unwrap();
         });
         tokio::runtime::Runtime::new().unwrap().block_on(async {
             use http_body_util::BodyExt as _;

@@ -27,7 +27,8 @@ STARTED = threading.Event()
 def outcome(request):
     method = request["method"]
     if method == "initialize":
-        return {"result": {"protocolVersion": "2025-11-25", "capabilities": {"tools": {}}}}
+        server = {"name": "replica", "version": "1"}
+        return {"result": {"protocolVersion": "2025-11-25", "capabilities": {"tools": {}}, "serverInfo": server}}
     if method == "server/discover":
         return {"result": {"supportedVersions": ["2026-07-28"]}}
     if method == "tools/list" and FAULT != "list":

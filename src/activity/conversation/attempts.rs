@@ -1,7 +1,8 @@
 //! The attempts of clients to be served, at each step from the sign-in to the call.
 //!
 //! * A failure counts until the same step succeeds, or a request for work does. Any success ends failed
-//!   sign-ins, because it shows that others have their tokens.
+//!   sign-ins, because it shows that others have their tokens. For one kind of client, work ends no failed handshake.
+//! * An empty list of tools is a failure for a week after there were tools.
 //! * Requests that a client does not need, such as `ping`, count for nothing. Neither do its own mistakes, and the 401 with
 //!   which OAuth begins.
 
@@ -12,9 +13,13 @@ use serde::{Deserialize, Serialize};
 use super::starts::ProblemKind;
 use super::{INITIALIZED, RelayLine, WORK_METHODS};
 use crate::activity::counts::{Merge, Pairs, ToolCounts};
+use crate::activity::periods::WEEK;
 use crate::event::error_class::{ELICITATION_REQUIRED, INVALID_PARAMS, METHOD_NOT_FOUND, RESOURCE_NOT_FOUND};
-use crate::event::tool_calls::LOCKED_OUT;
+use crate::event::tool_calls::{LISTED_TOOLS, LOCKED_OUT, TOLERATED};
 use crate::event::{ErrorClass, MINUTE, Nanos};
+
+/// The text of the failure that an empty list is.
+pub const EMPTY_LIST: &str = "the list of tools is empty";
 
 /// A step on a client's way to a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -44,9 +49,9 @@ impl Step {
     }
 
     /// Whether a success of this step ends the failures of `failed`.
-    fn ends(self, failed: Step) -> bool {
+    fn ends(self, failed: Step, is_one_kind: bool) -> bool {
         self == failed
-            || self == Step::Work
+            || self == Step::Work && !is_one_kind
             || failed == Step::SignIn
             || (self, failed) == (Step::Listing, Step::Initialized)
     }
@@ -64,7 +69,7 @@ pub struct FailedAttempts {
     pub requests: u64,
     /// The failures of both kinds that were refused with a status below 500.
     pub refusals: u64,
-    /// The rejections by tools, resources and prompts that have worked before.
+    /// The rejections by tools, resources and prompts that have worked before, and the failures about a caller's input.
     pub rejections: u64,
     /// The latest failure that is no counted tool call, or is a refusal.
     pub latest: Option<FailedRequest>,
@@ -81,6 +86,13 @@ pub struct FailedRequest {
     pub status: Option<u16>,
     /// The server's masked words; empty if the line has none.
     pub text: String,
+}
+
+impl FailedAttempts {
+    fn of_list(time: Nanos, text: String) -> FailedAttempts {
+        let latest = FailedRequest { time, name: "`tools/list`".to_owned(), status: None, text };
+        FailedAttempts { first: Some(time), requests: 1, latest: Some(latest), ..FailedAttempts::default() }
+    }
 }
 
 impl Merge for FailedAttempts {
@@ -105,6 +117,10 @@ pub struct Attempts {
     has_read: bool,
     /// The requests for resources and prompts that were rejected as the caller's mistakes.
     rejected_reads: FailedAttempts,
+    /// Whether a list has had tools.
+    has_tools: bool,
+    /// The lists that had none.
+    empty_lists: FailedAttempts,
     /// The reports of progress. A long call has one every 15 seconds at most.
     progress: u64,
 }
@@ -121,6 +137,15 @@ impl Attempts {
         let Some(step) = (if is_sign_in { Some(Step::SignIn) } else { Step::of_method(&method) }) else {
             return;
         };
+        if step == Step::Listing
+            && let Some(tools) = line.number(LISTED_TOOLS)
+        {
+            if tools == 0.0 {
+                return self.empty_lists.merge(FailedAttempts::of_list(line.time, EMPTY_LIST.to_owned()));
+            }
+            self.has_tools = true;
+        }
+
         let is_marked = line.has(LOCKED_OUT);
         let is_counted_call = message == b"tool call failed";
 
@@ -158,6 +183,33 @@ impl Attempts {
             latest: Some(FailedRequest { time: line.time, name, status, text: line.text("error.message") }),
             ..FailedAttempts::default()
         });
+    }
+
+    /// Like [`Attempts::add`], for one kind of client, whose calls have no counts of their own. A tool's own failure says
+    /// nothing about the client.
+    pub(super) fn add_of_kind(&mut self, line: &RelayLine<'_>) {
+        match line.message() {
+            b"tool call finished" => self.add_served(Step::Work),
+            b"tool call failed" if line.has(LOCKED_OUT) => {
+                self.add(line);
+                self.failed.entry(Step::Work).or_default().requests += 1;
+            }
+            // This kind may be one that accepts the answer, which its next call then shows.
+            b"request failed" if line.has(TOLERATED) => {
+                if line.text("mcp.method.name") == "tools/list" {
+                    self.failed
+                        .entry(Step::Work)
+                        .or_default()
+                        .merge(FailedAttempts::of_list(line.time, line.text("error.message")));
+                }
+            }
+            _ => self.add(line),
+        }
+    }
+
+    /// Whether any step has succeeded.
+    pub(super) fn has_success(&self) -> bool {
+        !self.served.is_empty()
     }
 
     /// Whether a client has failed.
@@ -206,6 +258,8 @@ impl Merge for Attempts {
             .into_iter()
             .for_each(|(step, failed)| self.failed.entry(step).or_default().merge(failed));
         self.has_read |= other.has_read;
+        self.has_tools |= other.has_tools;
+        self.empty_lists.merge(other.empty_lists);
         self.rejected_reads.merge(other.rejected_reads);
         self.progress += other.progress;
     }
@@ -224,9 +278,17 @@ pub struct AttemptHistory {
     has_read: bool,
     /// The reports of progress in the windows of the last minute.
     progress: BTreeMap<Nanos, u64>,
+    /// The latest sign that the server has tools.
+    last_tools: Option<Nanos>,
+    /// Whether these are the attempts of one kind of client.
+    is_one_kind: bool,
 }
 
 impl AttemptHistory {
+    pub(super) fn of_one_kind() -> AttemptHistory {
+        AttemptHistory { is_one_kind: true, ..AttemptHistory::default() }
+    }
+
     /// Adds a window of a relay's lines.
     pub fn add(&mut self, end: Nanos, attempts: Attempts) {
         attempts.served.into_iter().for_each(|step| self.add_success(end, step));
@@ -234,6 +296,17 @@ impl AttemptHistory {
 
         if attempts.progress > 0 {
             *self.progress.entry(end).or_default() += attempts.progress;
+        }
+
+        if attempts.has_tools {
+            self.last_tools = self.last_tools.max(Some(end));
+        }
+        match attempts.empty_lists {
+            FailedAttempts { requests: 0, .. } => {}
+            lists if self.last_tools.is_some_and(|last| end - last < WEEK) => {
+                self.add_failures(end, Step::Listing, lists)
+            }
+            _ => self.add_success(end, Step::Listing),
         }
 
         self.has_read |= attempts.has_read;
@@ -244,10 +317,13 @@ impl AttemptHistory {
 
     /// Adds a window of one tool. A log without calls shows no success, so its failures count for nothing.
     pub fn add_calls(&mut self, end: Nanos, counts: &ToolCounts, has_worked: bool) {
-        let calls = counts.failures.min(counts.calls);
-        let rejections = if has_worked { counts.rejected.min(counts.calls) } else { 0 };
+        let awaited = counts.failures.min(counts.calls).saturating_sub(counts.details.early);
+        let about_input = counts.details.about_input.min(awaited);
+        let calls = awaited - about_input;
+        let rejections = about_input + if has_worked { counts.rejected.min(counts.calls) } else { 0 };
 
         if counts.has_success() {
+            self.last_tools = self.last_tools.max(Some(end));
             self.add_success(end, Step::Work);
         } else if calls + rejections > 0 {
             let first = counts.first_failure.or(Some(end));
@@ -262,12 +338,12 @@ impl AttemptHistory {
     fn add_success(&mut self, end: Nanos, step: Step) {
         let latest = self.served.entry(step).or_default();
         *latest = end.max(*latest);
-        self.failed.retain(|(time, own), _| *time > end || !step.ends(*own));
+        self.failed.retain(|(time, own), _| *time > end || !step.ends(*own, self.is_one_kind));
     }
 
     /// Adds the failures of a window, unless a success has followed.
     pub fn add_failures(&mut self, end: Nanos, step: Step, failed: FailedAttempts) {
-        if !self.served.iter().any(|(served, time)| *time >= end && served.ends(step)) {
+        if !self.served.iter().any(|(served, time)| *time >= end && served.ends(step, self.is_one_kind)) {
             self.failed.entry((end, step)).or_default().merge(failed);
         }
     }

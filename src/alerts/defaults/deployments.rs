@@ -99,7 +99,9 @@ impl ContainerCheck<'_> {
             }
             DefaultRule::HealthCheck => {
                 let finding = self.health.of(Rule::HealthCheck)?;
-                let is_hung = self.is_reported(Rule::NotAnswering) && !container.may_be_busy();
+                let is_hung = self.is_reported(Rule::NotAnswering)
+                    && container.hang().is_some()
+                    && !container.may_be_busy();
                 let is_stopping = container.record.exit_cause == ExitCause::Requested;
                 let found = facts.to_violation(&Finding { severity: Severity::Down, ..finding.clone() });
                 // A pod is not ready after each crash of any of its containers.

@@ -3,6 +3,7 @@
 use super::RuleFacts;
 use crate::activity::conversation::attempts::Step;
 use crate::activity::counts::Service;
+use crate::activity::history::Urgency;
 use crate::alerts::instances::{Instance, Violation};
 use crate::health::phrases::tool_name;
 use crate::health::phrases::{past_time, time_of_day};
@@ -16,8 +17,24 @@ pub(super) fn about(service: &Service, text: &str) -> String {
 }
 
 pub(super) fn failing(facts: &RuleFacts<'_>) -> Vec<Violation> {
-    let findings = tool_rules::failing(&facts.health);
-    findings.iter().flat_map(|finding| describe_failing(finding, facts).with_other_severity()).collect()
+    let mut all = Vec::new();
+    for finding in tool_rules::failing(&facts.health) {
+        let service = facts.health.state.history.services.get(&finding.service);
+        let tool = service
+            .and_then(|own| own.tools.get(finding.tool()?))
+            .filter(|tool| tool.has_outage_since(finding.since));
+        let has_eased =
+            tool.and_then(|tool| tool.outage.as_ref()).is_some_and(|outage| outage.urgency == Urgency::Eased);
+
+        // A tool that fails as often as it always has must not keep its page firing.
+        let violation = describe_failing(&finding, facts);
+        if has_eased {
+            all.push(violation);
+        } else {
+            all.extend(violation.with_other_severity());
+        }
+    }
+    all
 }
 
 /// Reports the servers that serve no client, unless the alerts about their tools say it all.

@@ -765,7 +765,7 @@ fn removed_containers_leave_the_state_and_a_quiet_one_stays() {
     assert_eq!(host.evaluator.state.health.activity.deployments.len(), 501);
     host.wait(2);
     assert_eq!(host.evaluator.state.health.activity.deployments[&"web".into()].totals["search"].calls, 1);
-    assert!(serde_json::to_vec(host.evaluator.state()).unwrap().len() < 3_000);
+    assert!(serde_json::to_vec(host.evaluator.state()).unwrap().len() < 3_500);
 }
 
 impl Host {

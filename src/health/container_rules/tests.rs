@@ -7,6 +7,7 @@ use crate::health::{EnginePoll, Facts, HealthSettings, HealthState};
 use crate::platform::deployment::{ContainerState, Details, HealthCheck};
 use crate::platform::liveness::ProbeFault;
 use crate::platform::mcp::McpError;
+use crate::platform::mcp::answer_check::Violation;
 use crate::platform::probe::{FailedAddress, Probe, ProbeError};
 use crate::platform::resource_usage::UsageSample;
 use crate::platform::status_collector::DeploymentStatus;
@@ -311,6 +312,17 @@ fn a_failed_probe_is_an_outage_unless_clients_succeed() {
         counts.tools.add(NOW, key, ToolCounts { calls, ..Default::default() });
         assert_eq!(judge(EnginePoll { statuses: vec![status], ..EnginePoll::default() }, counts), expected);
     }
+}
+
+#[test]
+fn an_answer_that_clients_reject_is_a_finding_but_no_reason_to_restart() {
+    let rejection = Some(Violation { text: "clients reject it".into(), is_tolerated: false });
+    let status = DeploymentStatus {
+        probe: Some(Ok(Probe { tools: Some(1), rejection, ..Probe::default() })),
+        ..container("")
+    };
+    let poll = EnginePoll { statuses: vec![status], ..EnginePoll::default() };
+    assert_eq!(judge(poll, LogCounts::default()), "warning WARN clients reject it");
 }
 
 #[test]

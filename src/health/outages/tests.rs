@@ -4,7 +4,7 @@ use crate::activity::log_counts::LogCounts;
 use crate::activity::periods::window_end;
 use crate::activity::tool_events::ToolEvent;
 use crate::event::{Cell, DAY, ErrorClass, HOUR, MINUTE, Nanos, SECOND};
-use crate::health::{Facts, Finding, HealthSettings, HealthState, tool_rules};
+use crate::health::{Facts, Finding, HealthSettings, HealthState, Severity, tool_rules};
 
 const START: Nanos = 20_000 * DAY;
 const STEP: Nanos = 15 * SECOND;
@@ -229,4 +229,26 @@ fn servers_line_in_the_next_window_explains_a_relays_failures() {
     let mut state = HealthState::default();
     add(&mut state, to_counts(relayed.chain([(time, logged)])), START + MINUTE);
     assert_eq!(finding(&state, START + MINUTE).unwrap().cause, text);
+}
+
+#[test]
+fn a_decline_pages_however_slow_it_is_and_whatever_came_before() {
+    let shares: [fn(f64) -> f64; 3] = [
+        |hours| if hours < 4.0 { 0.15 } else { 0.6 },
+        |hours| 0.12 + (hours - 3.0).max(0.0) * 0.2,
+        |hours| if (1.0..1.5).contains(&hours) || hours > 6.5 { 0.7 } else { 0.0 },
+    ];
+    for (number, share) in shares.into_iter().enumerate() {
+        let mut debt = 0.0;
+        let error = |time| {
+            debt = debt % 1.0 + share(time as f64 / HOUR as f64);
+            (debt >= 1.0).then_some("API 502")
+        };
+        let all = calls(MINUTE, 7 * HOUR, error)
+            .filter(|(time, _)| number < 2 || !(90..385).contains(&((time - START) / MINUTE)));
+
+        let mut state = HealthState::default();
+        add(&mut state, to_counts(all), START + 7 * HOUR);
+        assert_eq!(finding(&state, START + 7 * HOUR).unwrap().severity, Severity::Failing, "{number}");
+    }
 }

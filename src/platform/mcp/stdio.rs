@@ -10,7 +10,8 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 use tokio::time::timeout;
 
-use super::{LARGEST, METHOD_NOT_FOUND, McpError, RpcResponse, invalid_response};
+use super::answer_check::Delivery;
+use super::{LARGEST, METHOD_NOT_FOUND, McpError, RpcResponse};
 
 /// How long a server may take to exit after the end of its input or output. It is then killed.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -59,7 +60,7 @@ impl ServerProcess {
             *remaining_bytes = remaining_bytes.checked_sub(length).ok_or(McpError::TooLarge)?;
             let Ok(address) = serde_json::from_slice::<Address>(&line) else { continue };
             let answer = match address.method.as_deref() {
-                None if address.id == id => return serde_json::from_slice(&line).map_err(invalid_response),
+                None if address.id == id => return RpcResponse::parse(line, Delivery::Usual),
                 None => continue,
                 Some("ping") => json!({ "jsonrpc": "2.0", "id": address.id, "result": {} }),
                 Some(_) => {

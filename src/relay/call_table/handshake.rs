@@ -8,7 +8,7 @@ use super::{Call, CallEnd, CallTable, Notice, Reporter, Scope};
 use crate::activity::conversation::INITIALIZED;
 use crate::activity::conversation::starts::ProblemKind;
 use crate::event::ErrorClass;
-use crate::event::error_class::METHOD_NOT_FOUND;
+use crate::event::error_class::{INVALID_PARAMS, METHOD_NOT_FOUND};
 
 /// The end of the server's process.
 #[derive(Clone, Copy, Debug)]
@@ -23,7 +23,37 @@ pub struct ServerExit<'a> {
     pub has_client_left: bool,
 }
 
+/// The request with which a client asks whether a server needs no handshake.
+pub(super) const DISCOVER: &str = "server/discover";
+
+/// What the client has asked so far.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Opening {
+    Silent,
+    /// Only [`DISCOVER`]. Some older servers exit on that, and the client then starts them again.
+    Discovering,
+    Begun,
+}
+
+impl Opening {
+    pub(super) fn after(self, request: &Call) -> Opening {
+        if self != Opening::Begun && request.method == DISCOVER {
+            Opening::Discovering
+        } else {
+            Opening::Begun
+        }
+    }
+}
+
 impl Call {
+    /// Whether this is an older server's reaction to [`DISCOVER`], after which a client sends `initialize`.
+    pub(super) fn leads_to_handshake(&self, end: &CallEnd<'_>) -> bool {
+        let has_exited = end.error == Some(ErrorClass::Lost) && self.scope == Scope::Process;
+        let is_refused = end.status.is_some_and(|status| matches!(status.as_u16(), 400 | 404 | 405));
+        self.method == DISCOVER
+            && (has_exited || is_refused || matches!(end.code, Some(METHOD_NOT_FOUND | INVALID_PARAMS)))
+    }
+
     /// Whether it is a request without which a client offers no tool.
     pub fn is_handshake(&self) -> bool {
         matches!(&*self.method, "initialize" | INITIALIZED | "tools/list")
@@ -40,7 +70,9 @@ impl<R: Reporter> CallTable<R> {
         } else {
             is_awaited || is_unexpected
         };
-        if has_failed && !exit.is_requested {
+        if has_failed && self.opening == Opening::Discovering {
+            self.reporter.notify(Notice::ExitedOnDiscovery(exit));
+        } else if has_failed && !exit.is_requested {
             self.has_reported_exit = true;
             self.reporter.notify(Notice::Exited(exit));
         }

@@ -101,13 +101,13 @@ fn only_the_servers_response_with_the_same_id_ends_a_call() {
     t.server(json!({ "method": "notifications/cancelled", "params": { "requestId": 3 } })).expect(&[]);
     t.answer("3", json!({ "isError": true })).expect(&["ship tool 2"]);
     t.server(json!({ "id": 3, "error": { "code": -32602, "message": "Tool 'slow' not found" } }));
-    t.answer(3, json!({})).expect(&["slow unknown_tool 2"]).expect_empty();
+    t.answer(3, json!({ "content": [] })).expect(&["slow unknown_tool 2"]).expect_empty();
 }
 
 #[test]
 fn a_number_that_returns_as_text_and_an_error_without_an_id_end_their_calls() {
     let mut t = Traffic::new();
-    t.call(2, "echoed").answer("2", json!({})).expect(&["echoed ok 0"]);
+    t.call(2, "echoed").answer("2", json!({ "content": [] })).expect(&["echoed ok 0"]);
 
     t.on(1, None).call(3, "broken").channel.status = Some(StatusCode::OK);
     t.server(json!({ "id": null, "error": { "code": -32602, "message": "no such city" } }));
@@ -126,7 +126,12 @@ fn equal_ids_of_different_sessions_and_exchanges_stay_apart() {
         .on(4, Some(7))
         .call(1, "d");
     t.on(5, Some(9)).cancel(1).expect(&[]);
-    t.on(4, Some(7)).answer(1, json!({})).on(6, Some(8)).cancel(1).on(3, None).answer(1, json!({}));
+    t.on(4, Some(7))
+        .answer(1, json!({ "content": [] }))
+        .on(6, Some(8))
+        .cancel(1)
+        .on(3, None)
+        .answer(1, json!({ "content": [] }));
     t.table.on_session_end(Scope::Session(7), t.now);
     t.expect(&["d ok 0", "b cancelled 0", "c ok 0", "a lost 0"]).expect_empty();
 }
@@ -138,7 +143,7 @@ fn hung_call_is_announced_once_and_a_repeated_round_is_withdrawn() {
     t.wait(1).wait(5).expect(&["ask running 10"]).answer(2, again).expect(&["ask withdrawn"]);
     t.call(3, "ask")
         .wait(1)
-        .answer(3, json!({ "resultType": "complete" }))
+        .answer(3, json!({ "resultType": "complete", "content": [] }))
         .expect(&["ask ok 1"])
         .expect_empty();
 }
@@ -220,7 +225,10 @@ fn resumed_stream_keeps_its_calls_and_a_replayed_answer_counts_once() {
         t.on(1, session).call(1, "a").end(Some(200), ExchangeEnd::StreamClosed, Some(41)).wait(5).expect(&[]);
         t.on(2, session);
         t.channel.scope = t.table.on_resume(&t.channel, 41);
-        t.wait(600).answer(1, json!({})).answer(1, json!({})).expect(&["a running 605", "a ok 605"]);
+        t.wait(600)
+            .answer(1, json!({ "content": [] }))
+            .answer(1, json!({ "content": [] }))
+            .expect(&["a running 605", "a ok 605"]);
 
         t.on(3, session).call(2, "b").end(Some(200), ExchangeEnd::Broken, Some(42));
         t.wait(RESUME_TIMEOUT.as_secs()).expect(&["b lost"]).expect_empty();
@@ -250,7 +258,12 @@ fn cancellation_without_a_session_ends_the_oldest_call_of_its_address() {
         t.call(1, tool);
     }
     t.on(4, None).channel.address = Some([10, 0, 0, 2].into());
-    t.wait(5).cancel(2).cancel(1).on(2, None).answer(1, json!({})).expect(&["old cancelled 5"]);
+    t.wait(5)
+        .cancel(2)
+        .cancel(1)
+        .on(2, None)
+        .answer(1, json!({ "content": [] }))
+        .expect(&["old cancelled 5"]);
 }
 
 #[test]
@@ -259,20 +272,20 @@ fn refused_call_is_a_failure_unless_it_is_repeated_or_a_strangers() {
     let refuse = |t: &mut Traffic, exchange, session, id: u64, tool, status| {
         t.on(exchange, session).call(id, tool).end(Some(status), ExchangeEnd::Complete, None);
     };
-    t.on(1, Some(7)).call(1, "known").answer(1, json!({})).expect(&["known ok 0"]);
+    t.on(1, Some(7)).call(1, "known").answer(1, json!({ "content": [] })).expect(&["known ok 0"]);
 
     refuse(&mut t, 2, Some(7), 2, "known", 307);
     refuse(&mut t, 3, Some(7), 2, "known", 401);
-    t.on(4, Some(7)).call(2, "known").answer(2, json!({})).wait(10).expect(&["known ok 0"]);
+    t.on(4, Some(7)).call(2, "known").answer(2, json!({ "content": [] })).wait(10).expect(&["known ok 0"]);
 
     refuse(&mut t, 5, Some(7), 3, "known", 404);
     t.on(6, None).client(json!({ "id": 0, "method": "initialize" }));
     t.table.on_session_start(Scope::Exchange(6), Scope::Session(8));
-    t.on(7, Some(8)).call(1, "known").answer(1, json!({})).wait(10).expect(&["known ok 0"]);
+    t.on(7, Some(8)).call(1, "known").answer(1, json!({ "content": [] })).wait(10).expect(&["known ok 0"]);
 
     // The call of an older session is another client's.
     refuse(&mut t, 8, Some(7), 4, "known", 400);
-    t.on(9, Some(8)).call(2, "known").answer(2, json!({})).wait(9).expect(&["known ok 0"]);
+    t.on(9, Some(8)).call(2, "known").answer(2, json!({ "content": [] })).wait(9).expect(&["known ok 0"]);
     t.wait(1).expect(&["known protocol 0"]);
 
     refuse(&mut t, 10, None, 1, "invented", 401);
@@ -288,7 +301,12 @@ fn codes_that_ask_for_a_repetition_count_only_without_one() {
     let error = |id: u64, code: i64| json!({ "id": id, "error": { "code": code, "message": "again" } });
     let mut t = Traffic::new();
     t.call(1, "a").server(error(1, -32042)).wait(60).expect(&[]);
-    t.call(2, "a").server(error(2, -32022)).call(3, "a").answer(3, json!({})).wait(60).expect(&["a ok 0"]);
+    t.call(2, "a")
+        .server(error(2, -32022))
+        .call(3, "a")
+        .answer(3, json!({ "content": [] }))
+        .wait(60)
+        .expect(&["a ok 0"]);
     t.call(4, "b").server(error(4, -32020)).wait(10).expect(&["b protocol 0"]);
     t.channel.version = Some("2026-07-28".into());
     t.call(5, "a").server(error(5, -32042)).expect(&["a protocol 0"]).expect_empty();

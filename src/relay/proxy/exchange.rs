@@ -17,6 +17,7 @@ use super::{Proxy, headers};
 use crate::config::http_defaults::error_words;
 use crate::lexer::sse::{EventParser, EventPart, append_up_to};
 use crate::net::host::split_origin;
+use crate::platform::mcp::answer_check::Delivery;
 use crate::relay::call_table::{AccessRequest, Channel, ExchangeEnd, Scope, label, trace_id};
 use crate::relay::scanner::{Message, Scanner};
 
@@ -84,6 +85,7 @@ impl Exchange {
             address: Some(from.address),
             credentials: from.credentials,
             is_probe: from.is_probe,
+            target: head.uri.path_and_query().map_or(0, |target| xxh3_64(target.as_str().as_bytes())),
             version: header(PROTOCOL_VERSION).and_then(label),
             trace_id: header(TRACEPARENT).and_then(trace_id),
             ..Channel::default()
@@ -138,6 +140,10 @@ impl Exchange {
         channel.status = Some(head.status);
         state.is_compressed = headers::is_compressed(&head.headers);
         state.events = is_event_stream(&head.headers).then(EventParser::default);
+        if state.events.is_none() {
+            channel.delivery =
+                Delivery::of_body(head.headers.get(CONTENT_TYPE).map_or(&[], HeaderValue::as_bytes));
+        }
         let is_stream = self.method == Method::GET && head.status.is_success() && state.events.is_some();
         let mut table = self.proxy.watcher.table();
         match channel.scope {
@@ -186,18 +192,23 @@ impl Exchange {
             append_up_to(error_body, piece, MAX_ERROR_BODY);
         }
 
-        let on_message =
-            |message| self.proxy.watcher.table().on_server_message(channel, &message, Instant::now());
-        let Some(events) = events else { return responses.push(piece, on_message) };
+        let on_message = |channel: &Channel, message| {
+            self.proxy.watcher.table().on_server_message(channel, &message, Instant::now())
+        };
+        let Some(events) = events else {
+            return responses.push(piece, |message| on_message(channel, message));
+        };
         events.push(piece, |part| match part {
             EventPart::Data(data) => responses.push(data, |message| {
                 undispatched.push(message);
                 if undispatched.len() > MAX_UNDISPATCHED {
-                    undispatched.drain(..).for_each(on_message);
+                    undispatched.drain(..).for_each(|message| on_message(channel, message));
                 }
             }),
-            EventPart::End { id, .. } => {
-                undispatched.drain(..).for_each(on_message);
+            EventPart::End { id, name } => {
+                channel.delivery = Delivery::of_event(name);
+                undispatched.drain(..).for_each(|message| on_message(channel, message));
+                channel.delivery = Delivery::Usual;
                 responses.reset();
                 if !id.is_empty() {
                     *last_event = Some(xxh3_64(id));

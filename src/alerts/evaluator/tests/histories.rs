@@ -42,6 +42,8 @@ enum Failure {
     Page,
     Cut,
     RpcError,
+    /// A result that lacks its members.
+    InvalidResult,
     ToolError,
     ChangedSchema,
     HangUntilTimeout,
@@ -104,7 +106,7 @@ impl Scenario {
         let step = dice.pick(&steps);
         let mut failures = vec![Status(500), Status(502), Status(429), Status(401), Cut, HangUntilTimeout];
         if step != SignIn {
-            failures.extend([Status(403), Status(404), Page, RpcError, HangForever]);
+            failures.extend([Status(403), Status(404), Page, RpcError, InvalidResult, HangForever]);
         }
         if step == Request("resources/read") {
             failures.push(ChangedSchema);
@@ -154,6 +156,14 @@ impl Scenario {
     fn has(&self, kind: Harmless) -> bool {
         self.harmless.contains(&kind)
     }
+}
+
+/// A valid result of any of the methods.
+fn success() -> Value {
+    json!({
+        "protocolVersion": "2025-11-25", "capabilities": {}, "serverInfo": { "name": "shop", "version": "1" },
+        "tools": [{ "name": "tool0", "inputSchema": { "type": "object" } }], "content": [], "contents": [], "messages": [],
+    })
 }
 
 type Action = Box<dyn FnOnce(&mut Simulation)>;
@@ -240,6 +250,7 @@ impl Simulation {
             Failure::Cut => self.end(channel, Some(200), ExchangeEnd::Broken),
             Failure::RpcError => self.answer(channel, "error", error(-32603, "the database is gone")),
             Failure::ChangedSchema => self.answer(channel, "error", error(-32602, "Invalid arguments")),
+            Failure::InvalidResult => self.answer(channel, "result", json!({})),
             Failure::ToolError => self.answer(channel, "result", json!({ "isError": true })),
             Failure::HangForever => {}
             Failure::HangBesideProgress => {
@@ -287,7 +298,7 @@ impl Simulation {
                 session = Some(channel.exchange);
                 self.table.on_session_start(channel.scope, Scope::Session(channel.exchange));
             }
-            self.answer(channel, "result", json!({ "tools": [{ "name": "tool0" }] }));
+            self.answer(channel, "result", success());
         }
         session
     }
@@ -315,7 +326,7 @@ impl Simulation {
             None if scenario.has(Harmless::WaitingForPerson) => {
                 self.serve_slowly(channel, Harmless::WaitingForPerson)
             }
-            None => self.answer(channel, "result", json!({})),
+            None => self.answer(channel, "result", success()),
         }
 
         if scenario.has(Harmless::Mistakes) {
@@ -339,7 +350,7 @@ impl Simulation {
 
         self.after(6 * MINUTE, move |simulation| {
             simulation.client_says(&channel, json!({ "id": id, "result": { "action": "accept" } }));
-            simulation.answer(channel, "result", json!({}));
+            simulation.answer(channel, "result", success());
         });
     }
 
@@ -358,7 +369,7 @@ impl Simulation {
             Harmless::Pings => self.repeat(30 * SECOND, |simulation| {
                 let channel = simulation.connect(simulation.session);
                 simulation.request(&channel, "ping", "");
-                simulation.answer(channel, "result", json!({}));
+                simulation.answer(channel, "result", success());
             }),
             Harmless::Probes => self.repeat(15 * SECOND, |simulation| {
                 let channel = Channel { is_probe: true, ..simulation.connect(Some(0)) };
