@@ -44,7 +44,10 @@ impl<'a, 'l> Parts<'a, 'l> {
     #[inline]
     pub fn take<T>(&mut self, part: Part, read: impl FnMut(&Value<'a>) -> Option<T>) -> Option<T> {
         let (name, value) = self.find(part, read)?;
-        self.fields.retain(|key, _| !key.eq_ignore_ascii_case(name));
+        // The fields of an exact layout are only a selection from the row, which nothing reads afterwards.
+        if !self.layout.is_exact() {
+            self.fields.retain(|key, _| !key.eq_ignore_ascii_case(name));
+        }
         Some(value)
     }
 }

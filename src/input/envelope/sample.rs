@@ -179,10 +179,8 @@ impl SampledForm {
         };
         let has_prefix = matches!(lines[0], LinePlace::Rest { .. });
         let prefixes = records.iter().filter(|_| has_prefix).filter_map(to_prefix).collect();
-        let mut writer = find_writer_fields(&records, &lines);
-        writer.extend(stream.clone().filter(|stream| !writer.contains(stream)));
         Some(SampledForm {
-            writer,
+            writer: find_writer_fields(&records, &lines),
             inner: None,
             lines,
             named: named.clone(),

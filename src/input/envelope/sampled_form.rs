@@ -66,6 +66,9 @@ impl SampledForm {
     /// record in place of the line may name them.
     pub fn unwrap<'a>(&'a self, row: &'a str, unwrapper: &mut Unwrapper) -> Option<Unwrapped<'a>> {
         let mut found = unwrapper.unwrap(&mut self.frame(row)?);
+        // Each stream is a writer, even if the sample had only one.
+        found.writer ^= found.stream as u64;
+
         if let Some(mut parts) = self.frame_as_listed(row) {
             let listed = unwrapper.unwrap(&mut parts);
             found.level = listed.level;

@@ -85,9 +85,11 @@ impl Unwrapper {
         let (key, mut deployment) =
             parts.find(Part::Server, |value| self.server_in(&to_text(value)?)).unzip();
         let is_stated = key == Some("deployment") || parts.has(Part::Id, to_id);
-        parts
-            .fields
-            .retain(|key, value| !(matches!(key, "deployment" | "container") && value.as_str().is_some()));
+        if !parts.layout.is_exact() {
+            parts.fields.retain(|key, value| {
+                !(matches!(key, "deployment" | "container") && value.as_str().is_some())
+            });
+        }
 
         if let Some(pod) = pod.filter(|_| !is_stated) {
             // Many workloads call their container `app`.
