@@ -52,9 +52,12 @@ impl TrackedWindow<'_> {
             .fold(Tally::default(), |sum, (_, counts)| sum + Tally::from(counts));
         let end_of_past = self.extend_past(outage, *unusual, recent);
         let since_past = self.total - end_of_past;
+        let past = end_of_past - *unusual;
+        let is_explained = self.is_explained(recent, past);
 
         if let Urgency::Worse { usual } = outage.urgency {
-            if self.counts.has_success()
+            if is_explained
+                && self.counts.has_success()
                 && recent.awaited().share() < about(usual)
                 && !self.has_worsened(recent, usual)
             {
@@ -68,7 +71,6 @@ impl TrackedWindow<'_> {
             return;
         }
 
-        let past = end_of_past - *unusual;
         let usual = usual_share(past);
         let in_a_row =
             streak.map_or(0, |(_, before)| (self.total - before).awaited().failures.unsigned_abs());
@@ -80,9 +82,11 @@ impl TrackedWindow<'_> {
             None => in_a_row / 2 >= self.limits.failures,
         };
 
-        if !self.is_explained(recent, past) {
+        // The outage of a tool with many usual failures does not end with a repair, so its page must be able to ease.
+        let can_end = usual.is_none_or(|usual| usual <= self.limits.percent / 200.0);
+        if !is_explained && can_end {
             outage.urgency = Urgency::Unexplained;
-        } else if is_worse || fails_every_call {
+        } else if !is_explained || is_worse || fails_every_call {
             outage.urgency = Urgency::Worse { usual: usual.unwrap_or(ASSUMED_SHARE) };
         } else if outage.urgency == Urgency::Unexplained {
             outage.urgency = Urgency::Explained;
