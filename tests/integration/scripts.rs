@@ -285,7 +285,9 @@ fn the_platforms_flags_are_translated() {
     let directory = test_dir();
     let machine = machine(directory.path());
     let template = services::unique("office");
-    let server = MockServer::start(|requests| mcp::handle_request(requests, &json!([{ "name": "scan" }])));
+    let server = MockServer::start(|requests| {
+        mcp::handle_request(requests, &json!([{ "name": "scan", "inputSchema": { "type": "object" } }]))
+    });
     let docker = services::docker();
     let deployment = || docker.deployment(&template, services::BUSYBOX);
     let running =

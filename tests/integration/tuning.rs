@@ -173,8 +173,11 @@ fn stateless_server_gets_its_headers_with_every_call() {
         let request = mcp::request(http);
         let headers = ["mcp-protocol-version", "mcp-method", "mcp-name"].map(|name| http.header(name));
         let result = match headers {
-            [Some("2026-07-28"), Some("tools/list"), None] => json!({ "tools": [{ "name": "a" }] }),
-            [Some("2026-07-28"), Some("tools/call"), Some("a")] => json!({ "content": [] }),
+            [Some("2026-07-28"), Some("tools/list"), None] => json!({ "resultType": "complete", "ttlMs": 0,
+                "cacheScope": "public", "tools": [{ "name": "a", "inputSchema": { "type": "object" } }] }),
+            [Some("2026-07-28"), Some("tools/call"), Some("a")] => {
+                json!({ "resultType": "complete", "content": [] })
+            }
             _ => return HttpReply::status(400),
         };
         HttpReply::json(200, &mcp::respond(&request, result))
