@@ -35,20 +35,30 @@ pub fn closing_quote<S: Simd>(simd: S, text: &[u8], start: usize) -> Option<usiz
 #[inline(never)]
 fn closing_quote_from(text: &[u8], start: usize, from: usize) -> Option<usize> {
     let (end, is_ascii) = match dispatch!(Level::new(), simd => scan_escapes(simd, text, from)) {
-        Some(found) => found,
+        Ok(found) => found,
         // The string is invalid, or ends in the last bytes of the text.
-        None => (json::string(text, start - 1)? - 1, false),
+        Err(_) => (json::string(text, start - 1)? - 1, false),
     };
     (is_ascii || std::str::from_utf8(&text[from..end]).is_ok()).then_some(end)
 }
 
-/// Returns the offset of the closing quote, and whether the text up to it is certainly ASCII.
+/// Skips content of a string that may be invalid or incomplete, and never its closing quote. Neither `from` nor the result is
+/// inside an escape.
+pub fn skip_content(text: &[u8], from: usize) -> usize {
+    match dispatch!(Level::new(), simd => scan_escapes(simd, text, from)) {
+        Ok((at, _)) | Err(at) => at,
+    }
+}
+
+/// Returns the offset of the closing quote, and whether the text up to it is certainly ASCII. The error is the offset up to which
+/// the content is known to be valid.
 #[inline(always)]
-fn scan_escapes<S: Simd>(simd: S, text: &[u8], mut at: usize) -> Option<(usize, bool)> {
+fn scan_escapes<S: Simd>(simd: S, text: &[u8], mut at: usize) -> Result<(usize, bool), usize> {
     let width = S::u8s::LEN;
     let (mut all_bits, mut ends_in_backslash) = (S::u8s::splat(simd, 0), 0);
     loop {
-        let bytes = S::u8s::from_slice(simd, text.get(at..at + width)?);
+        let bytes =
+            S::u8s::from_slice(simd, text.get(at..at + width).ok_or(at - ends_in_backslash as usize)?);
         all_bits |= bytes;
         let backslashes = bytes.simd_eq(b'\\').to_bitmask();
         let escaped = (backslashes << 1 | ends_in_backslash) & u64::MAX >> (64 - width);
@@ -63,9 +73,9 @@ fn scan_escapes<S: Simd>(simd: S, text: &[u8], mut at: usize) -> Option<(usize, 
         let first = stops.trailing_zeros();
         at += first as usize;
         if escaped >> first & 1 == 0 {
-            return (text[at] == b'"').then_some((at, !all_bits.simd_ge(0x80).any_true()));
+            return (text[at] == b'"').then_some((at, !all_bits.simd_ge(0x80).any_true())).ok_or(at);
         }
-        (at, ends_in_backslash) = (json::escape(text, at - 1)?, 0);
+        (at, ends_in_backslash) = (json::escape(text, at - 1).ok_or(at - 1)?, 0);
     }
 }
 

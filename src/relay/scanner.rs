@@ -14,8 +14,8 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::event::ErrorClass;
 use crate::lexer::escape::unescape_into;
-use crate::lexer::json;
 use crate::lexer::sse::append_up_to;
+use crate::lexer::{json, json_string};
 pub use tools_page::{MAX_TOOL_BYTES, ToolsPage};
 
 /// Bytes kept of a scalar: the 400 characters that classify an error, even if each is a `\u` escape.
@@ -487,7 +487,8 @@ impl Scanner {
             if rest[at] == b'"' {
                 break Some(at);
             }
-            at += 2;
+            // JSON inside a string has an escape every few bytes.
+            at = json_string::skip_content(rest, at + 2);
         };
         if self.skipped == 0 {
             append_up_to(&mut self.scalar, &rest[..end.unwrap_or(rest.len())], MAX_SCALAR);

@@ -3,6 +3,7 @@
 //! An answer is rejected if the specification forbids it and an official client rejects it. `fixtures/verdicts.ndjson.gz` has
 //! the clients' verdicts.
 
+mod block_texts;
 mod output_schema;
 mod result_shapes;
 mod schema_cost;
@@ -110,7 +111,7 @@ pub fn check(text: Option<&[u8]>, expected: Expectation<'_>) -> Verdict {
     }
 
     let Some(text) = text else { return Verdict::Unchecked(Unchecked::Size) };
-    let message: Value = match serde_json::from_slice(text) {
+    let message: Value = match serde_json::from_slice(&block_texts::empty(text)) {
         Ok(message) => message,
         Err(_) if serde_json::from_slice::<IgnoredAny>(text).is_ok() => {
             return Verdict::Unchecked(Unchecked::Size);

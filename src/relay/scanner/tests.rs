@@ -76,6 +76,7 @@ fn any_json() -> impl Strategy<Value = Value> {
         any::<bool>().prop_map(Value::from),
         any::<i64>().prop_map(Value::from),
         "[a\"\\\\{}\\[\\]\n,:ö🙂]{0,8}".prop_map(Value::from),
+        "[a\"\\\\\n]{30,60}".prop_map(Value::from),
     ];
     scalar.prop_recursive(4, 24, 4, move |inner| {
         prop_oneof![
