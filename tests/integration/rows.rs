@@ -319,3 +319,54 @@ fn a_pipeline_reads_the_level_in_a_label() {
     let events = run_pipeline("2026-05-04T15:00:00Z {app=\"shop\", level=\"error\"} no route\n");
     assert_eq!(column(&events, "level"), json!(["ERROR"]));
 }
+
+#[test]
+fn the_lines_of_two_writers_are_never_joined() {
+    let writers: [fn(&str) -> Value; 6] = [
+        |name| json!({ "host": name }),
+        |name| json!({ "file": format!("/var/log/{name}.log") }),
+        |name| json!({ "kubernetes": { "pod_name": name, "container_name": "app" } }),
+        |name| json!({ "@metadata": { "beat": "filebeat" }, "host": { "name": name } }),
+        |name| json!({ "@metadata": { "beat": "filebeat" }, "log": { "file": { "path": name } } }),
+        |name| json!({ "timestamp": "2026-05-04T15:00:00Z", "logName": name }),
+    ];
+
+    // In the long log, the second writer is not in the sample.
+    for (describe, earlier) in writers.into_iter().flat_map(|describe| [(describe, 1), (describe, 300)]) {
+        let mut lines = vec![("a", line("WARNING")); earlier];
+        lines.extend(TRACEBACK.lines().map(|text| ("b", text.to_owned())));
+        let log = to_lines(lines.into_iter().map(|(name, text)| {
+            let mut row = describe(name);
+            row["@timestamp"] = json!("2026-05-04T15:00:00Z");
+            row["message"] = json!(text);
+            row
+        }));
+
+        for events in [run_on(&log, &["logs", "--format=json"]).json(), run_pipeline(&log)] {
+            let count = |level: &str| events.iter().filter(|event| event["level"] == level).count();
+            assert_eq!([count("WARN"), count("ERROR")], [earlier, 1], "{log:.400}");
+        }
+    }
+}
+
+#[test]
+fn a_listed_services_level_holds_by_every_route_if_the_line_has_none() {
+    let texts = [line("INFO"), line("INFO"), line("INFO"), "no route".to_owned()];
+    let log = to_lines(texts.map(
+        |text| json!({ "timestamp": "2026-05-04T15:00:00Z", "severity": "ERROR", "textPayload": text }),
+    ));
+
+    for events in [run_on(&log, &["logs", "--format=json"]).json(), run_pipeline(&log)] {
+        assert_eq!(column(&events, "level"), json!(["INFO", "INFO", "INFO", "ERROR"]));
+    }
+}
+
+#[test]
+fn an_attribute_replaces_no_message_and_is_not_lost() {
+    let attributes = json!({ "message": "inner", "search.keyword": "shoes" });
+    let row = json!({ "_id": "a", "date": "2026-05-04T15:00:00Z", "status": "error", "message": "no route", "attributes": attributes });
+
+    let event = &run_on(&to_lines([row]), &["logs", "--format=json"]).json()[0];
+    let found = ["message", "log_message", "search.keyword"].map(|key| &event[key]);
+    assert_eq!(json!(found), json!(["no route", "inner", "shoes"]));
+}

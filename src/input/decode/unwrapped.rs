@@ -1,14 +1,17 @@
 //! The prefix of the lines that [`exports`](crate::input::exports) has taken out of an export.
 //!
-//! After a mark, it has the time, stream, deployment, template, container and envelope, each ended by a unit separator.
+//! After a mark, it has the time, stream, deployment, template, container and envelope, each ended by a unit separator. A group
+//! separator and the number of a writer may end the envelope.
 
 use std::io::Write as _;
 use std::sync::Arc;
 
+use crate::event::envelope::SENDER_LABEL;
 use crate::event::{Nanos, Origin, OutputStream, SharedOrigin, Wrapping, json};
 
 const MARK: &str = "\x1emcpp\x1f";
 const SEPARATOR: u8 = 0x1f;
+const WRITER_MARK: u8 = 0x1d;
 
 /// A parsed prefix.
 pub(crate) struct UnwrappedPrefix<'a> {
@@ -21,7 +24,14 @@ pub(crate) struct UnwrappedPrefix<'a> {
 
 impl UnwrappedPrefix<'_> {
     /// Appends a prefix. `origin` has the deployment, template and container, and `envelope` is a JSON object or empty.
-    pub(crate) fn write(time: Nanos, stream: &[u8], origin: [&[u8]; 3], envelope: &[u8], out: &mut Vec<u8>) {
+    pub(crate) fn write(
+        time: Nanos,
+        stream: &[u8],
+        origin: [&[u8]; 3],
+        envelope: &[u8],
+        writer: u64,
+        out: &mut Vec<u8>,
+    ) {
         out.extend_from_slice(MARK.as_bytes());
         write!(out, "{time}").expect("a vector takes all bytes");
         for name in [stream].into_iter().chain(origin) {
@@ -33,6 +43,10 @@ impl UnwrappedPrefix<'_> {
         }
         out.push(SEPARATOR);
         out.extend_from_slice(envelope);
+        if writer != 0 {
+            out.push(WRITER_MARK);
+            write!(out, "{writer:x}").expect("a vector takes all bytes");
+        }
         out.push(SEPARATOR);
     }
 
@@ -60,6 +74,7 @@ impl UnwrappedPrefix<'_> {
 
     /// Builds the origin from its text. A line without a deployment has that of `default`.
     pub(super) fn to_origin(text: &[u8], default: &Origin) -> Arc<SharedOrigin> {
+        let (text, writer) = text.split_at(memchr::memrchr(WRITER_MARK, text).unwrap_or(text.len()));
         let mut parts = text.split(|byte| *byte == SEPARATOR);
         let mut next = || {
             parts
@@ -69,7 +84,11 @@ impl UnwrappedPrefix<'_> {
         };
         let origin = Origin { deployment: next(), template: next(), container: next(), ..Origin::default() };
         let envelope = next().filter(|envelope| json::is_object(envelope.as_bytes())).unwrap_or_default();
-        let origin = if origin.deployment.is_some() { origin } else { default.clone() };
+        let mut origin = if origin.deployment.is_some() { origin } else { default.clone() };
+        if let Some((_, number)) = writer.split_first() {
+            origin.labels.push((SENDER_LABEL.to_owned(), String::from_utf8_lossy(number).into_owned()));
+        }
+
         Arc::new(SharedOrigin {
             json: origin.to_json_members(),
             origin,

@@ -40,7 +40,9 @@ impl Catalog {
     /// The common name that has the same letters and digits, for a header that a person has rewritten.
     pub fn spelling(&self, name: &str) -> Option<&str> {
         let letters = |name: &str| name.to_lowercase().replace([' ', '_', '.'], "");
-        self.parts.values().flatten().map(String::as_str).find(|known| letters(known) == letters(name))
+        // A writer's column stays a field, under the name that the table gives it.
+        let names = self.parts.iter().filter(|(part, _)| **part != Part::Writer).flat_map(|(_, names)| names);
+        names.map(String::as_str).find(|known| letters(known) == letters(name))
     }
 
     /// The usual names of the field that has the server.

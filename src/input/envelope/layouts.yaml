@@ -30,6 +30,8 @@ parts:
     - job
   pod: [kubernetes.pod_name, kubernetes.pod.name, k8s.pod.name, resource.labels.pod_name, pod]
   container: [container.id, container_id, container, logStreamName, logStream, "@logStream"]
+  # All of these count, not only the first. Google's `logName` has the stream.
+  writer: [host, host.name, hostname, _HOSTNAME, log.file.path, logName, kubernetes.namespace_name]
   # mcpp's sinks write the rest.
   template: [mcp.template, mcp_template, template, service.type]
   id: [event.id, log.record.uid, log_record_uid, "@metadata._id", _id, id]
@@ -59,6 +61,7 @@ names:
 # The usual marks of one page, for a document that is not listed.
 unlisted:
   name: a document
+  parts: { writer: [file] }
   incomplete: { has_more: &yes "true", hasMore: *yes, truncated: *yes, next_cursor: &text '^".+"', nextCursor: *text, next_token: *text, nextToken: *text, next_page_token: *text, nextPageToken: *text }
 
 # The records in which Fluent Bit and Fluentd relay a line to `forward`. Any other is an application's own event. They have only the
@@ -88,7 +91,7 @@ exports:
     context: [stream]
     columns: &entry [tsNs, line, metadata]
     inside: &labels [stream, metadata, structuredMetadata, parsed]
-    parts: &loki { line: [line], error: [tool_error, error_type] }
+    parts: &loki { line: [line], writer: [filename], error: [tool_error, error_type] }
     newest_first: true
   - { name: Loki push, json: streams.values, has: [stream], context: [stream], columns: *entry, inside: *labels, parts: *loki }
   - { name: Grafana, json: "", has: [line, timestamp, fields], lacks: &own_message [message, msg, event, level, severity, levelname], inside: [fields], parts: *loki, newest_first: true }

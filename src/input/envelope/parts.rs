@@ -58,8 +58,12 @@ fn flatten(fields: &mut Fields<'_>, layout: &EnvelopeLayout) {
     }
     layout.omit.iter().for_each(|name| drop(fields.take(name)));
     layout.inside.iter().for_each(|name| lift(fields, name));
+
+    // Elasticsearch indexes a text a second time under this name.
+    let is_copy = |key: &&str| key.strip_suffix(".keyword").is_some_and(|text| fields.get(text).is_some());
+    let copies = Vec::from_iter(fields.iter().map(|(key, _)| key).filter(is_copy).map(str::to_owned));
     fields.retain(|key, value| {
-        !key.ends_with(".keyword") && !value.as_str().is_some_and(|text| layout.is_missing(text))
+        !copies.iter().any(|copy| copy == key) && !value.as_str().is_some_and(|text| layout.is_missing(text))
     });
 }
 
@@ -87,12 +91,20 @@ pub(crate) fn lift(fields: &mut Fields<'_>, name: &str) {
     }
 
     // The service's level, time and line outrank a parsed line's fields of the same name.
-    if let Some(level) = fields.member("status")
-        && let Some(status) = inner.take_member("status").filter(|status| status != level)
-    {
-        inner.insert("log_status", status);
+    for key in ["status", "message", "line", "body"] {
+        // A search may have returned the field as a list too.
+        let is_placeholder =
+            |outer: &Value<'_>| matches!(outer, Value::Array(_)) || key == "message" && outer.is_empty();
+        let outer = fields.member(key).filter(|outer| !is_placeholder(outer));
+        if let Some(outer) = outer
+            && let Some(own) = inner.take_member(key).filter(|own| own != outer)
+        {
+            inner.insert(format!("log_{key}"), own);
+        }
     }
-    inner.retain(|key, _| !matches!(key, "timestamp" | "line" | "body") || fields.member(key).is_none());
+    if fields.member("timestamp").is_some() {
+        inner.take_member("timestamp");
+    }
     fields.merge(inner);
 }
 

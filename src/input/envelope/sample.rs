@@ -180,7 +180,7 @@ impl SampledForm {
         let has_prefix = matches!(lines[0], LinePlace::Rest { .. });
         let prefixes = records.iter().filter(|_| has_prefix).filter_map(to_prefix).collect();
         Some(SampledForm {
-            writer: find_writer_fields(&records, &lines),
+            writer: find_writer_fields(&records, &lines, listed),
             inner: None,
             lines,
             named: named.clone(),
@@ -380,8 +380,13 @@ fn find_listed_line(records: &[SampledRecord<'_>], listed: &Form) -> Option<(Vec
     Some((vec![LinePlace::Field(name)], evidence))
 }
 
-/// The texts beside the line that every record has, and that have several values, but few.
-fn find_writer_fields(records: &[SampledRecord<'_>], lines: &[LinePlace]) -> Vec<String> {
+/// The fields beside the line that tell writers apart: those with a usual name, however few writers the sample has, and any other
+/// text that every record has, with several values, but few. A `listed` form finds the former itself.
+fn find_writer_fields(
+    records: &[SampledRecord<'_>],
+    lines: &[LinePlace],
+    listed: Option<&Form>,
+) -> Vec<String> {
     let is_beside = |name: &String| {
         let is_other = |line: &String| name != line && !name.starts_with(&format!("{line}."));
         lines.iter().all(|place| matches!(place, LinePlace::Field(line) if is_other(line)))
@@ -398,7 +403,21 @@ fn find_writer_fields(records: &[SampledRecord<'_>], lines: &[LinePlace]) -> Vec
             (2..=records.len() / 4).contains(&values.len()) && values.iter().all(is_name)
         })
     };
-    names(records).into_iter().filter(is_beside).filter(names_writers).take(MAX_WRITER_FIELDS).collect()
+    let has_usual_name = |name: &String| {
+        let layout = &CATALOG.unlisted.layout;
+        layout
+            .names(Part::Writer)
+            .chain(layout.names(Part::Pod))
+            .any(|usual| usual.eq_ignore_ascii_case(name))
+            && is_most(records, |record| record.fields.get(name).is_some_and(|found| found.is_escaped))
+    };
+
+    let (mut fields, others): (Vec<String>, Vec<String>) = names(records)
+        .into_iter()
+        .filter(is_beside)
+        .partition(|name| listed.is_none() && has_usual_name(name));
+    fields.extend(others.into_iter().filter(names_writers).take(MAX_WRITER_FIELDS));
+    fields
 }
 
 /// The only field of running text, if the records have times but no levels of their own, and it has some sign of a log.

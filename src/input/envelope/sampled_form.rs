@@ -72,6 +72,7 @@ impl SampledForm {
         if let Some(mut parts) = self.frame_as_listed(row) {
             let listed = unwrapper.unwrap(&mut parts);
             found.level = listed.level;
+            found.writer ^= listed.writer.rotate_left(1);
             if listed.stream != OutputStream::None {
                 found.stream = listed.stream;
             }
@@ -141,6 +142,8 @@ impl SampledForm {
     pub fn level_of(&self, envelope: Option<Level>, line: Option<Level>) -> Option<Level> {
         match envelope {
             Some(level) if self.is_serious(level) => line.max(envelope),
+            // As in an export, only a line's own level outranks that of a listed service.
+            _ if self.listed.is_some() => line.or(envelope),
             _ => line.or(envelope.filter(|level| *level < Level::Warn)),
         }
     }

@@ -34,7 +34,7 @@ pub(super) struct Conversion<'l, W> {
     trend: i64,
     /// The servers for which one of mcpp's sinks has stored counts. Their other lines are extracted already too.
     counted: FxHashSet<u64>,
-    /// The servers whose last written record is a warning or worse, with its level.
+    /// The writers whose last written record is a warning or worse, with its level.
     serious: FxHashMap<u64, Option<Level>>,
     /// The records that have a line.
     lines: u64,
@@ -168,11 +168,12 @@ impl<'l, W: Write> Conversion<'l, W> {
             Provenance::OwnId => !self.counted.is_empty(),
             Provenance::OwnEvent => true,
         };
+        let writer = server ^ entry.writer;
         if entry.level < Some(Level::Warn) {
-            self.serious.remove(&server);
+            self.serious.remove(&writer);
         } else if !is_counted
             && self.serious.len() < MAX_SERVERS
-            && self.serious.insert(server, entry.level).flatten() < entry.level
+            && self.serious.insert(writer, entry.level).flatten() < entry.level
         {
             entry.start_record();
         }

@@ -54,6 +54,8 @@ pub(super) struct Entry<'a> {
     pub has_error: bool,
     pub level: Option<Level>,
     pub sequence: Option<u64>,
+    /// Tells the hosts and files of one origin apart.
+    pub writer: u64,
     pub stream: &'a [u8],
     /// The deployment, the template and the container.
     pub origin: [&'a [u8]; 3],
@@ -76,6 +78,7 @@ impl<'a> Entry<'a> {
             self.sequence.is_some().into(),
         ]);
         out.extend_from_slice(&self.sequence.unwrap_or_default().to_le_bytes());
+        out.extend_from_slice(&self.writer.to_le_bytes());
 
         let [deployment, template, container] = self.origin;
         for text in [self.stream, deployment, template, container, self.envelope, self.hidden, self.line] {
@@ -91,6 +94,7 @@ impl<'a> Entry<'a> {
     pub fn decode(bytes: &mut &'a [u8]) -> Option<Entry<'a>> {
         let (&[provenance, has_error, level, has_sequence], rest) = bytes.split_first_chunk()?;
         let (sequence, rest) = rest.split_first_chunk()?;
+        let (writer, rest) = rest.split_first_chunk()?;
         *bytes = rest;
 
         let mut text = || {
@@ -104,6 +108,7 @@ impl<'a> Entry<'a> {
             has_error: has_error != 0,
             level: Level::ALL.get(usize::from(level)).copied(),
             sequence: (has_sequence != 0).then(|| u64::from_le_bytes(*sequence)),
+            writer: u64::from_le_bytes(*writer),
             stream: text()?,
             origin: [text()?, text()?, text()?],
             envelope: text()?,
@@ -133,7 +138,7 @@ impl<'a> Entry<'a> {
         while start <= self.line.len() {
             let end =
                 memchr::memchr(b'\n', &self.line[start..]).map_or(self.line.len(), |length| start + length);
-            UnwrappedPrefix::write(time, self.stream, self.origin, self.envelope, out);
+            UnwrappedPrefix::write(time, self.stream, self.origin, self.envelope, self.writer, out);
             out.extend_from_slice(&self.line[start..end]);
             out.push(b'\n');
 
@@ -181,7 +186,7 @@ impl<'a> Entry<'a> {
         let built_in =
             BUILT_IN.into_iter().zip(&built_in).filter_map(|(key, value)| Some((key, value.as_ref()?)));
         let members = built_in.chain(own.iter().map(|(key, value)| (&**key, *value)));
-        UnwrappedPrefix::write(time, b"", Default::default(), &envelope, out);
+        UnwrappedPrefix::write(time, b"", Default::default(), &envelope, 0, out);
         write_object(members.filter(|(_, value)| **value != Value::Null), out);
         out.push(b'\n');
     }

@@ -38,6 +38,8 @@ pub(super) struct EntryBuilder<'l> {
     /// The names that the command reads, and that no built-in field has. They keep the values that they have in the record.
     asked: Vec<String>,
     unwrapper: Unwrapper,
+    /// The writer of the first record. Its entries get the number 0, which takes no room in their lines.
+    first_writer: Option<u64>,
     envelope: Vec<u8>,
     hidden: Vec<u8>,
 }
@@ -53,6 +55,7 @@ impl<'l> EntryBuilder<'l> {
             zone_state,
             asked: asked.map(|name| name.strip_prefix(RECORD_PREFIX).unwrap_or(name).to_owned()).collect(),
             unwrapper: Unwrapper::default(),
+            first_writer: None,
             envelope: Vec::new(),
             hidden: Vec::new(),
         }
@@ -70,7 +73,7 @@ impl<'l> EntryBuilder<'l> {
 
         let mut parts = Parts::open(fields, self.layout);
         let time = self.take_time(&mut parts);
-        let Unwrapped { line, origin, stream, level, copied, .. } = self.unwrapper.unwrap(&mut parts);
+        let Unwrapped { line, origin, stream, level, writer, copied } = self.unwrapper.unwrap(&mut parts);
         let sequence = parts.find(Part::Sequence, to_number).map(|(_, number)| number as u64);
         parts.fields.retain(|key, value| {
             copied.binary_search_by(|other| other.as_str().cmp(key)).is_err() && !value.is_empty()
@@ -95,6 +98,7 @@ impl<'l> EntryBuilder<'l> {
             has_error,
             level,
             sequence,
+            writer: writer ^ *self.first_writer.get_or_insert(writer),
             stream: stream.as_str().unwrap_or_default().as_bytes(),
             origin: [&origin.deployment, &origin.template, &origin.container].map(as_bytes),
             envelope: &self.envelope,

@@ -13,7 +13,10 @@ use crate::grammar::key_aliases::{KeyRole, role};
 use crate::input::envelope::place::pairs_of;
 
 /// The keys under which shippers and services number each row.
-const BOOKKEEPING: [&str; 8] = ["offset", "insertId", "eventId", "_id", "uid", "seq", "sequence", "__CURSOR"];
+const BOOKKEEPING: [&str; 7] = ["offset", "insertId", "eventId", "_id", "seq", "sequence", "__CURSOR"];
+
+/// OpenTelemetry's. Any other `uid` may be a user's.
+const RECORD_UID: &[u8] = b"log.record.uid";
 
 /// An object below a longer path is compared as a whole.
 const MAX_PATH_LEN: usize = 100;
@@ -84,7 +87,9 @@ fn fields_of(envelope: &[u8]) -> BTreeMap<Vec<u8>, &[u8]> {
         let key = path.rsplit(|byte| *byte == b'.').next().unwrap_or(path);
         let is_line = matches!(role(path), Some(KeyRole::Message(0) | KeyRole::Log));
         let is_empty = matches!(value.trim_ascii(), b"" | br"\n" | br"\r\n");
-        !is_line && !is_empty && !BOOKKEEPING.iter().any(|known| key.eq_ignore_ascii_case(known.as_bytes()))
+        let is_bookkeeping = BOOKKEEPING.iter().any(|known| key.eq_ignore_ascii_case(known.as_bytes()))
+            || path.ends_with(RECORD_UID);
+        !is_line && !is_empty && !is_bookkeeping
     });
     fields
 }

@@ -93,7 +93,7 @@ impl Splitter {
         let before = previous.map(|origin| batch.origins[usize::from(origin)].envelope.as_str());
         let Some(text) = text.filter(|text| !would_vanish(form, &envelope, batch.text.stored(*text), before))
         else {
-            if form.listed.is_some() {
+            if text.is_some() || form.listed.is_some() {
                 set_origin(batch, at, server);
             }
             return None;
