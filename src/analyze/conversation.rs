@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use super::report::{ClientRow, Report, RequestRow, StartProblem, Timestamp, ToolChangeRow, ToolListRow};
 use super::totals::{Server, Totals};
-use crate::activity::conversation::starts::{Problem, ProblemKind};
+use crate::activity::conversation::starts::Problem;
 use crate::activity::tool_lists::{KnownLists, estimated_tokens};
 use crate::event::DAY;
 use crate::masking::mask_text;
@@ -28,8 +28,8 @@ pub(super) fn add_to(report: &mut Report, totals: &Totals) {
 
 fn add_problems(report: &mut Report, server: &Server) {
     let starts = &server.conversation.starts;
-    let is_sign_in = |problem: &Problem| problem.kind == ProblemKind::Challenge && starts.is_over(problem);
-    report.start_problems.extend(starts.problems.values().filter(|problem| !is_sign_in(problem)).map(
+    let is_normal = |problem: &Problem| problem.may_precede_success() && starts.is_over(problem);
+    report.start_problems.extend(starts.problems.values().filter(|problem| !is_normal(problem)).map(
         |problem| StartProblem {
             server: server.name.clone(),
             kind: problem.kind,

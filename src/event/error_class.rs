@@ -238,20 +238,37 @@ pub fn is_about_session(text: &[u8]) -> bool {
     REFUSAL.is_match(text)
 }
 
+/// The name that an error says does not exist, as in `no such table: orders` and `column "total" does not exist`.
+pub fn missing_name(text: &[u8]) -> Option<&[u8]> {
+    static MISSING: std::sync::LazyLock<regex::bytes::Regex> = std::sync::LazyLock::new(|| {
+        let phrases = [
+            r#"(?:no such|unknown) [a-z]+:? ["'`]?([\w.]+)"#,
+            r#"["'`]([\w.]+)["'`] (?:does not exist|doesn't exist|not found)"#,
+        ];
+        regex::bytes::Regex::new(&format!("(?i-u){}", phrases.join("|"))).expect("the pattern is valid")
+    });
+    let found = MISSING.captures(&text[..text.len().min(400)])?;
+    Some(found.get(1).or(found.get(2))?.as_bytes())
+}
+
 /// Whether an error is about the caller's input: it quotes an argument or says that something does not exist, and names
 /// nothing that only the server's operator can mend.
 pub fn is_about_input(text: &[u8], quotes_argument: bool) -> bool {
     const MISSING: &str = "not found|no such file|does not exist";
     const OWN_FAULTS: &str = "server error|internal error|bad gateway|unavailable|connect|econn|unreachable|unauthori|rate limit|\
-        too many|certificate|database |relation |command not|module|no such host|session not|method not|spawn ";
+        too many|certificate|database |command not|module|no such host|session not|method not|spawn ";
 
     let text = String::from_utf8_lossy(&text[..text.len().min(400)]).to_ascii_lowercase();
+    // The words of a path, such as `node_modules`, name no fault.
+    let text = Vec::from_iter(text.split(' ').filter(|word| !word.contains(['/', '\\']))).join(" ");
+
     let has_any = |phrases: &str| phrases.split('|').any(|phrase| text.contains(phrase));
     let has_status = || {
         text.split([' ', '(', ')', ':', ',', '='])
             .any(|word| matches!(word, "401" | "429" | "500" | "502" | "503" | "504"))
     };
-    (quotes_argument || has_any(MISSING)) && !has_any(OWN_FAULTS) && !has_status()
+    // A table that the caller has not named is missing from the server's own query.
+    (quotes_argument || has_any(MISSING) && !has_any("relation ")) && !has_any(OWN_FAULTS) && !has_status()
 }
 
 #[cfg(test)]
@@ -274,6 +291,18 @@ mod tests {
 
         assert!(refusals.iter().all(|text| is_about_session(text.as_bytes())));
         assert!(!failures.iter().any(|text| is_about_session(text.as_bytes())));
+    }
+
+    #[test]
+    fn the_words_of_a_path_decide_nothing_about_an_error() {
+        for (text, is_input) in [
+            ("File not found: node_modules/a.js", true),
+            (r"File not found: src\connectors\a.js", true),
+            ("Cannot find module '/app/a.js': not found", false),
+            (r#"relation "orders" does not exist"#, false),
+        ] {
+            assert_eq!(is_about_input(text.as_bytes(), false), is_input, "{text}");
+        }
     }
 
     #[test]

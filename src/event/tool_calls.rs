@@ -129,5 +129,7 @@ pub const TOLERATED: &str = "mcpp.tolerated";
 pub const TIMED_OUT: &str = "mcpp.timed_out";
 /// The number of tools in the answer to `tools/list`. It is 0 only if the whole list is empty.
 pub const LISTED_TOOLS: &str = "mcpp.response.tools";
+/// The revision that a server has chosen, if it is newer than the one that its client has asked for.
+pub const NEWER_REVISION: &str = "mcpp.response.revision";
 /// The first revision of MCP without a handshake and sessions.
 pub const STATELESS_REVISION: &str = "2026-07-28";

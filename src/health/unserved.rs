@@ -11,7 +11,9 @@ use super::open_calls::{self, OverdueCalls};
 use super::phrases::{past_time, quote_causes};
 use super::{Facts, Finding, Rule, Severity, Subject};
 use crate::activity::causes::is_class;
-use crate::activity::conversation::attempts::{AttemptHistory, EMPTY_LIST, FailedAttempts, Step};
+use crate::activity::conversation::attempts::{
+    AttemptHistory, EMPTY_LIST, FailedAttempts, Step, UNKNOWN_REVISION,
+};
 use crate::activity::conversation::client_kinds::ClientKind;
 use crate::activity::counts::{Merge as _, Service, ToolCounts};
 use crate::activity::history::{ServiceHistory, ToolHistory};
@@ -70,7 +72,8 @@ pub fn find(facts: &Facts<'_>, reported: impl FnOnce() -> Vec<Finding>) -> Vec<F
         // Those whom a server without any success refuses may all be strangers.
         let is_refusing = failed.refusals >= failures + failed.rejections;
         let has_served = attempts.last_success().max(history.last_success) > 0;
-        let severity = if is_refusing && !has_served { Severity::Warning } else { Severity::Failing };
+        let is_harmless = is_refusing && !has_served || has_only_usual_empty_lists(history, &failed);
+        let severity = if is_harmless { Severity::Warning } else { Severity::Failing };
         let why =
             format!("{} since {}", describe(&failed, unanswered, is_refusing), past_time(since, facts.now));
         Some(Finding {
@@ -88,6 +91,28 @@ pub fn find(facts: &Facts<'_>, reported: impl FnOnce() -> Vec<Finding>) -> Vec<F
         .collect()
 }
 
+/// Whether the failures are empty lists for kinds of client that have never had tools, such as an anonymous uptime check.
+fn has_only_usual_empty_lists(history: &ServiceHistory, failed: &FailedAttempts) -> bool {
+    let kinds = &history.client_kinds.0;
+    failed.calls == 0
+        && failed.latest.as_ref().is_some_and(|latest| latest.text == EMPTY_LIST)
+        && kinds.values().all(|kind| kind.last_failure().is_none())
+        && kinds.values().any(|kind| kind.has_always_had_no_tools(&history.attempts))
+}
+
+/// Whether a client has continued after handshakes in which the server has chosen a newer revision. Its later requests have that
+/// revision, and without a session no name.
+fn has_accepted_revision(history: &ServiceHistory, kind: &ClientKind, failed: &FailedAttempts) -> bool {
+    let has_continued = |(other, attempts): (&ClientKind, &AttemptHistory)| {
+        let last_use = attempts.last_served(Step::Listing).max(attempts.last_served(Step::Work));
+        other.revision > kind.revision
+            && (other.name == kind.name || other.name.is_empty())
+            && Some(last_use) >= failed.first
+    };
+    failed.latest.as_ref().is_some_and(|latest| latest.text == UNKNOWN_REVISION)
+        && history.client_kinds.0.iter().any(has_continued)
+}
+
 /// Reports the kinds of client that were served and no longer are. It pages if no other kind is served.
 fn locked_out_kinds(facts: &Facts<'_>, service: &Service, history: &ServiceHistory) -> Option<Finding> {
     let limits = facts.settings.tool_limits(service, None);
@@ -99,12 +124,14 @@ fn locked_out_kinds(facts: &Facts<'_>, service: &Service, history: &ServiceHisto
             .last_failure()
             .zip(failed.first)
             .is_some_and(|(last, first)| last - first >= CORRECTION_TIME);
-        if has_lasted && failed.requests >= limits.failures.max(attempts.progressing()) {
+        let is_frequent = failed.requests >= limits.failures.max(attempts.progressing());
+        if has_lasted && is_frequent && !has_accepted_revision(history, kind, &failed) {
             locked_out.push(kind);
             all.merge(failed);
         }
     }
     let since = all.first?;
+    let lately = since.max(facts.now - nanos(limits.within.0));
 
     let is_served = |(kind, attempts): (&ClientKind, &AttemptHistory)| {
         // The old sessions of a locked-out client may look like another kind, which has never had a handshake: their calls have no
@@ -112,7 +139,7 @@ fn locked_out_kinds(facts: &Facts<'_>, service: &Service, history: &ServiceHisto
         let may_be_old_session = attempts.last_served(Step::Initialize) == 0
             && kind.revision.as_str() < STATELESS_REVISION
             && (kind.name.is_empty() || locked_out.iter().any(|other| other.name == kind.name));
-        attempts.last_success() >= since && !locked_out.contains(&kind) && !may_be_old_session
+        attempts.last_success() >= lately && !locked_out.contains(&kind) && !may_be_old_session
     };
 
     // One user with an expired token, or without permissions, looks like this too.

@@ -820,7 +820,7 @@ impl McpSession {
     async fn read(&mut self, mut response: Response) -> Result<RpcResponse, McpError> {
         let kind = response.headers().get(CONTENT_TYPE).map_or(&b""[..], HeaderValue::as_bytes);
         if !kind.to_ascii_lowercase().starts_with(b"text/event-stream") {
-            let delivery = Delivery::of_body(kind);
+            let delivery = Delivery::of_body(response.status(), kind);
             let message = RpcResponse::parse(self.read_all(response).await?, delivery)?;
             let nothing = || invalid_response("neither a result nor an error");
             return Some(message).filter(RpcResponse::is_response).ok_or_else(nothing);

@@ -17,11 +17,14 @@ use super::call_table::{
 };
 use super::log_queue::{ATOMIC_WRITE, LogQueue};
 use super::scanner::MAX_TOOL_BYTES;
-use crate::activity::conversation::starts::{MAX_STDERR, ProblemKind, describe_exit, last_lines};
+use crate::activity::conversation::starts::{
+    EXITED_ON_DISCOVERY, MAX_STDERR, ProblemKind, describe_exit, last_lines,
+};
 use crate::activity::tool_lists::{ChangeKind, MAX_LISTED_TOOLS, ToolChange, ToolList};
 use crate::event::time::TimeWriter;
 use crate::event::tool_calls::{
-    ABOUT_INPUT, ERROR_MARK, LISTED_TOOLS, LOCKED_OUT, NAME_MAX, TIMED_OUT, TOLERATED, VIOLATION,
+    ABOUT_INPUT, ERROR_MARK, LISTED_TOOLS, LOCKED_OUT, NAME_MAX, NEWER_REVISION, TIMED_OUT, TOLERATED,
+    VIOLATION,
 };
 use crate::event::{ErrorClass, Nanos, unix_now};
 use crate::lexer::escape::escape_into;
@@ -182,7 +185,7 @@ impl CallLog {
         let mut line = if is_problem {
             self.notice("error", &describe_exit(Some(exit.code), stderr))
         } else {
-            self.notice("info", "the server exited after `server/discover`, as older ones may")
+            self.notice("info", EXITED_ON_DISCOVERY)
         };
         if is_problem {
             line.word("mcpp.problem", ProblemKind::Exit.as_str());
@@ -285,6 +288,9 @@ impl CallLog {
                     && let Some(tools) = end.response.and_then(|answer| call.listed_tools(answer))
                 {
                     line.raw(LISTED_TOOLS, tools);
+                }
+                if let Some(revision) = end.response.and_then(|answer| call.newer_revision(answer)) {
+                    line.text(NEWER_REVISION, &revision, MAX_SHORT);
                 }
             }
             CallEvent::Running(elapsed) => line.milliseconds("mcpp.elapsed_ms", *elapsed),

@@ -319,6 +319,8 @@ pub struct Scanner {
     /// Stream offsets of the current piece and of the current message.
     piece_offset: u64,
     message_offset: u64,
+    /// The number of outermost objects and arrays since the last reset.
+    documents: usize,
     message: Message,
 }
 
@@ -333,6 +335,12 @@ impl Scanner {
         (self.token, self.skipped, self.next, self.excerpt_depth) = (Token::None, 0, None, None);
         self.open.clear();
         self.tool = None;
+        self.documents = 0;
+    }
+
+    /// Whether the text since the last reset is more than one JSON document.
+    pub fn has_surplus(&self) -> bool {
+        self.token == Token::Invalid || self.documents > 1
     }
 
     /// Scans a piece of a stream in which each line is a message.
@@ -430,6 +438,7 @@ impl Scanner {
             self.skipped += 1;
             return false;
         }
+        self.documents += usize::from(self.open.is_empty());
         let root = if is_object { Member::Message } else { Member::Batch };
         let Some(member) = self.take_member().or(self.open.is_empty().then_some(root)) else {
             self.token = Token::Invalid;

@@ -187,3 +187,68 @@ fn a_few_wrong_inputs_after_a_pause_do_not_page() {
     };
     assert_eq!(changes("{}", 208, line), [WARNING]);
 }
+
+#[test]
+fn a_steady_share_of_failures_below_the_threshold_never_pages() {
+    // Every twelfth call fails, and by chance a few more for a while.
+    let line = |step: usize| {
+        let period = if (500..590).contains(&step) { 4 } else { 12 };
+        if step % period == 3 { failure() } else { success() }
+    };
+    assert_eq!(changes("{}", 600, line), [WARNING]);
+}
+
+#[test]
+fn exits_on_discovery_page_only_if_no_start_follows_them() {
+    let exit = json!({
+        "message": "the server exited after `server/discover`, as older ones may",
+        "process.exit.code": 1,
+        "mcpp.stderr": "KeyError: TOKEN",
+    });
+    assert_eq!(
+        changes("{}", 60, |step| if step % 3 == 2 { served("tools/list") } else { exit.clone() }),
+        [""; 0]
+    );
+    assert_eq!(changes("{}", 60, |_| exit.clone()), ["firing critical start_failing"]);
+}
+
+#[test]
+fn a_newer_revision_than_before_pages_unless_the_client_continues() {
+    for (next, expected) in [("ping", &["firing critical requests_refused"][..]), ("tools/list", &[])] {
+        let line = |step: usize| match step {
+            0..3 => with(served("initialize"), json!({ "mcp.protocol.version": "2025-03-26" })),
+            _ if step % 2 == 1 => with(
+                served("initialize"),
+                json!({ "mcp.protocol.version": "2025-03-26", "mcpp.response.revision": "2025-11-25" }),
+            ),
+            _ => served(next),
+        };
+        assert_eq!(changes("{}", 60, line), expected, "{next}");
+    }
+}
+
+#[test]
+fn a_client_that_has_never_had_tools_causes_no_page() {
+    let listing = |client: &str, tools: usize| {
+        with(served("tools/list"), json!({ "mcpp.client": client, "mcpp.response.tools": tools }))
+    };
+    let line = |step: usize| match step {
+        _ if step % 46 == 3 => listing("desk", 3),
+        _ if step.is_multiple_of(2) => with(served("initialize"), json!({ "mcpp.client": "uptime" })),
+        _ => listing("uptime", 0),
+    };
+    let found = changes("{}", 180, line);
+    assert!(found.iter().all(|change| !change.contains("critical")), "{found:?}");
+}
+
+#[test]
+fn an_early_call_of_another_client_does_not_hold_back_the_page() {
+    let refusal = json!({ "message": "request failed", "error.type": "protocol", "mcpp.problem": "refused" });
+    let line = |step: usize| match step {
+        0..3 => served("initialize"),
+        10 => with(success(), json!({ "mcpp.client": "cron" })),
+        _ if step.is_multiple_of(3) => success(),
+        _ => with(served("initialize"), refusal.clone()),
+    };
+    assert!(changes("{}", 180, line).contains(&"firing critical requests_refused".to_owned()));
+}

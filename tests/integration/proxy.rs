@@ -459,3 +459,62 @@ fn only_a_refused_end_of_the_handshake_is_logged() {
     let lines = Vec::from_iter(log.lines().filter(|line| line.contains("notifications/initialized")));
     assert!(lines.len() == 1 && lines[0].contains(r#""mcpp.problem":"refused""#), "{log}");
 }
+
+#[test]
+fn a_result_fails_beside_further_text_and_with_a_status_that_has_none() {
+    let proxy = Proxied::start(&[]);
+    let answer = result(1, "", false);
+    for (tool, status, surplus) in [
+        ("blank", "200 OK", "\r\n"),
+        ("warning", "200 OK", "<br><b>Deprecated</b>"),
+        ("twice", "200 OK", "{}"),
+        ("accepted", "202 Accepted", ""),
+    ] {
+        proxy.send("POST /mcp", "", &call(1, tool)).reply(status, "", &format!("{answer}{surplus}"));
+    }
+    proxy
+        .send("POST /mcp", "", &call(1, "done"))
+        .stream()
+        .chunk(&event(&format!("{answer}\ndata: [DONE]")))
+        .close();
+
+    let mut counted = counted_calls(&proxy.finish());
+    counted.sort();
+    assert_eq!(
+        counted,
+        ["accepted protocol", "blank", "done protocol", "twice protocol", "warning protocol"]
+    );
+}
+
+#[test]
+fn an_error_about_a_name_in_a_query_is_about_the_input() {
+    let proxy = Proxied::start(&[]);
+    let query = r#"{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"sql","arguments":{"q":"SELECT * FROM posts"}}}"#;
+    for text in
+        ["no such table: posts", "relation 'posts' does not exist", "relation 'sessions' does not exist"]
+    {
+        proxy.send("POST /mcp", "", query).reply("200 OK", "", &result(1, text, true));
+    }
+    assert_eq!(proxy.finish().matches("mcpp.about_input").count(), 2);
+}
+
+#[test]
+fn only_a_revision_that_is_newer_than_the_requested_one_is_logged() {
+    let proxy = Proxied::start(&[]);
+    let request =
+        r#"{"jsonrpc":"2.0","id":1,"method":"initialize","params":{"protocolVersion":"2025-06-18"}}"#;
+    for revision in ["2025-03-26", "2025-06-18", "2025-11-25"] {
+        let greeting = format!(
+            r#""protocolVersion":"{revision}","capabilities":{{}},"serverInfo":{{"name":"a","version":"1"}}"#
+        );
+        proxy.send("POST /mcp", "", request).reply(
+            "200 OK",
+            "",
+            &format!(r#"{{"jsonrpc":"2.0","id":1,"result":{{{greeting}}}}}"#),
+        );
+    }
+
+    let log = proxy.finish();
+    assert_eq!(log.matches("mcpp.response.revision").count(), 1, "{log}");
+    assert!(log.contains(r#""mcpp.response.revision":"2025-11-25""#), "{log}");
+}

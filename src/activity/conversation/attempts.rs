@@ -15,11 +15,13 @@ use super::{INITIALIZED, RelayLine, WORK_METHODS};
 use crate::activity::counts::{Merge, Pairs, ToolCounts};
 use crate::activity::periods::WEEK;
 use crate::event::error_class::{ELICITATION_REQUIRED, INVALID_PARAMS, METHOD_NOT_FOUND, RESOURCE_NOT_FOUND};
-use crate::event::tool_calls::{LISTED_TOOLS, LOCKED_OUT, TOLERATED};
+use crate::event::tool_calls::{LISTED_TOOLS, LOCKED_OUT, NEWER_REVISION, TOLERATED};
 use crate::event::{ErrorClass, MINUTE, Nanos};
 
 /// The text of the failure that an empty list is.
 pub const EMPTY_LIST: &str = "the list of tools is empty";
+/// That of an answer after which most clients hang up.
+pub const UNKNOWN_REVISION: &str = "the server chooses a newer revision than the client has asked for";
 
 /// A step on a client's way to a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -90,7 +92,12 @@ pub struct FailedRequest {
 
 impl FailedAttempts {
     fn of_list(time: Nanos, text: String) -> FailedAttempts {
-        let latest = FailedRequest { time, name: "`tools/list`".to_owned(), status: None, text };
+        FailedAttempts::of_answer("tools/list", time, text)
+    }
+
+    /// One answer that reports no error, but serves its client no better.
+    fn of_answer(method: &str, time: Nanos, text: String) -> FailedAttempts {
+        let latest = FailedRequest { time, name: format!("`{method}`"), status: None, text };
         FailedAttempts { first: Some(time), requests: 1, latest: Some(latest), ..FailedAttempts::default() }
     }
 }
@@ -189,7 +196,14 @@ impl Attempts {
     /// nothing about the client.
     pub(super) fn add_of_kind(&mut self, line: &RelayLine<'_>) {
         match line.message() {
-            b"tool call finished" => self.add_served(Step::Work),
+            b"tool call finished" => {
+                self.has_tools = true;
+                self.add_served(Step::Work);
+            }
+            b"request finished" if line.has(NEWER_REVISION) => {
+                let failed = FailedAttempts::of_answer("initialize", line.time, UNKNOWN_REVISION.to_owned());
+                self.failed.entry(Step::Initialize).or_default().merge(failed);
+            }
             b"tool call failed" if line.has(LOCKED_OUT) => {
                 self.add(line);
                 self.failed.entry(Step::Work).or_default().requests += 1;
@@ -280,6 +294,8 @@ pub struct AttemptHistory {
     progress: BTreeMap<Nanos, u64>,
     /// The latest sign that the server has tools.
     last_tools: Option<Nanos>,
+    /// The first empty list without earlier tools.
+    first_empty_list: Option<Nanos>,
     /// Whether these are the attempts of one kind of client.
     is_one_kind: bool,
 }
@@ -306,7 +322,10 @@ impl AttemptHistory {
             lists if self.last_tools.is_some_and(|last| end - last < WEEK) => {
                 self.add_failures(end, Step::Listing, lists)
             }
-            _ => self.add_success(end, Step::Listing),
+            _ => {
+                self.first_empty_list.get_or_insert(end);
+                self.add_success(end, Step::Listing);
+            }
         }
 
         self.has_read |= attempts.has_read;
@@ -358,6 +377,13 @@ impl AttemptHistory {
         self.served.values().copied().max().unwrap_or(0)
     }
 
+    /// Whether these attempts had an empty list already while `server` still gave tools to others.
+    pub fn has_always_had_no_tools(&self, server: &AttemptHistory) -> bool {
+        self.last_tools.is_none()
+            && self.first_empty_list.is_some()
+            && self.first_empty_list <= server.last_tools
+    }
+
     /// About how many long calls are being served.
     pub fn progressing(&self) -> u64 {
         self.progress.values().copied().max().unwrap_or(0)
@@ -396,6 +422,7 @@ impl AttemptHistory {
     /// Follows a clock that was set back.
     pub fn rewind(&mut self, by: Nanos) {
         self.served.values_mut().for_each(|time| *time -= by);
+        self.first_empty_list = self.first_empty_list.map(|first| first - by);
         self.progress.clear();
 
         for ((end, step), mut failed) in std::mem::take(&mut self.failed) {

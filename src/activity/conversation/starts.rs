@@ -10,12 +10,19 @@ use crate::activity::counts::{Merge, Occurrences};
 use crate::activity::event_values::label_text;
 use crate::event::{Field, NO_TIME, Nanos};
 use crate::lexer::traceback;
+use crate::sorting::SharedSort as _;
 
 /// Maximum number of different problems of one server. The latest are kept.
 const MAX_PROBLEMS: usize = 16;
 
 /// Bytes kept of the output before an exit.
 pub const MAX_STDERR: usize = 800;
+
+/// The message of a relay whose server has exited when its client had asked only that.
+pub const EXITED_ON_DISCOVERY: &str = "the server exited after `server/discover`, as older ones may";
+
+/// This many such exits without a success are failed starts. A client may start a server twice at once.
+const MAX_DISCOVERY_EXITS: usize = 3;
 
 /// The value of `mcpp.problem`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,6 +82,16 @@ pub struct Problem {
     pub seen: Occurrences,
     /// The last lines on stderr before the latest exit.
     pub stderr: String,
+    /// The times of the latest few, newest first, if they are exits on `server/discover`.
+    #[serde(default)]
+    discovery_exits: Vec<Nanos>,
+}
+
+impl Problem {
+    /// Whether a healthy start may have it, before the client tries again in another way.
+    pub fn may_precede_success(&self) -> bool {
+        self.kind == ProblemKind::Challenge || !self.discovery_exits.is_empty()
+    }
 }
 
 /// The failed starts of one server, and its latest successes.
@@ -140,6 +157,10 @@ impl Starts {
             }
             return;
         }
+        if line.message() == EXITED_ON_DISCOVERY.as_bytes() {
+            return self.add_discovery_exit(line);
+        }
+
         let word = line.text("mcpp.problem");
         let Some(kind) = ProblemKind::ALL.into_iter().find(|kind| kind.as_str() == word) else { return };
         let method = line.text("mcp.method.name");
@@ -154,15 +175,42 @@ impl Starts {
         let stderr = line.whole_text("mcpp.stderr");
         self.add_problem(
             key,
-            Problem { kind, is_listing: method == "tools/list", first: line.time, seen, stderr },
+            Problem {
+                kind,
+                is_listing: method == "tools/list",
+                first: line.time,
+                seen,
+                stderr,
+                discovery_exits: Vec::new(),
+            },
         );
+    }
+
+    /// A server that crashes at every start exits there too, and some clients do not start it again.
+    fn add_discovery_exit(&mut self, line: &RelayLine<'_>) {
+        let stderr = line.whole_text("mcpp.stderr");
+        let text = describe_exit(line.number("process.exit.code").map(|code| code as u8), &stderr);
+        let key = format!("server/discover {}", cause_key(&text));
+
+        let problem = Problem {
+            kind: ProblemKind::Exit,
+            is_listing: false,
+            first: line.time,
+            seen: Occurrences { count: 1, latest: (line.time, text) },
+            stderr,
+            discovery_exits: vec![line.time],
+        };
+        self.add_problem(key, problem);
     }
 
     /// Adds a failed start that no relay has logged.
     pub fn add_failure(&mut self, kind: ProblemKind, time: Nanos, text: String, stderr: String) {
         let key = format!(" {}", cause_key(&text));
         let seen = Occurrences { count: 1, latest: (time, text) };
-        self.add_problem(key, Problem { kind, is_listing: false, first: time, seen, stderr });
+        self.add_problem(
+            key,
+            Problem { kind, is_listing: false, first: time, seen, stderr, discovery_exits: Vec::new() },
+        );
     }
 
     /// Adds a complete handshake that no relay has logged.
@@ -177,6 +225,9 @@ impl Starts {
             }
             problem.first = problem.first.min(known.first);
             problem.seen.merge(known.seen);
+            problem.discovery_exits.extend(known.discovery_exits);
+            problem.discovery_exits.shared_sort_by_key(|time| -time);
+            problem.discovery_exits.truncate(MAX_DISCOVERY_EXITS);
         }
         self.problems.insert(key, problem);
         if self.problems.len() > MAX_PROBLEMS {
@@ -191,9 +242,20 @@ impl Starts {
         self.problems.values().map(|problem| problem.seen.latest.0).max().unwrap_or(NO_TIME)
     }
 
+    /// Whether a success has ended a problem.
+    pub fn has_recovered(&self) -> bool {
+        let has_success = self.last_served.max(self.last_greeted).is_some();
+        has_success && self.problems.values().any(|problem| self.is_over(problem))
+    }
+
     /// Whether the same step has succeeded since the problem. Some clients tolerate text on stdout and others do not, so a
     /// success says nothing about that.
     pub fn is_over(&self, problem: &Problem) -> bool {
+        if !problem.discovery_exits.is_empty() {
+            let oldest = problem.discovery_exits.get(MAX_DISCOVERY_EXITS - 1);
+            return oldest.is_none_or(|oldest| self.last_served > Some(*oldest));
+        }
+
         let success = match problem.kind {
             _ if problem.is_listing => self.last_listed,
             // A server may greet, and then exit.

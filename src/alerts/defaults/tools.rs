@@ -63,7 +63,7 @@ pub(super) fn unserved_resolution(instance: &Instance, facts: &RuleFacts<'_>) ->
 pub(super) fn start_resolution(instance: &Instance, facts: &RuleFacts<'_>) -> Option<String> {
     let service = Service::from_labels(&instance.alert.labels);
     let starts = &facts.health.state.history.services.get(&service)?.starts;
-    let text = if starts.problems.values().any(|problem| starts.is_over(problem)) {
+    let text = if starts.has_recovered() {
         "completes its handshakes again."
     } else {
         "has had no failed start lately; it may not have been started again."

@@ -111,7 +111,9 @@ impl TrackedWindow<'_> {
         let tolerated = self.limits.percent / 100.0;
         let unexcused = recent.unexcused();
         let is_excused = unexcused.failures < recent.failures && !self.exceeds(unexcused, tolerated);
-        let has_always_failed = usual_share(past.unexcused()).is_some_and(|usual| usual > tolerated / 2.0);
+        // From this share on, chance alone exceeds the threshold now and then.
+        let has_always_failed = past.unexcused().failures >= self.limits.failures.cast_signed()
+            && usual_share(past.unexcused()).is_some_and(|usual| usual > tolerated / 10.0);
         recent.accepted > 0 && (is_excused || has_always_failed)
     }
 

@@ -9,6 +9,7 @@ mod result_shapes;
 mod schema_cost;
 mod shape;
 
+use hyper::StatusCode;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 
@@ -30,11 +31,19 @@ pub enum Delivery {
     OtherContentType,
     /// In an event with another name than `message`.
     OtherEvent,
+    /// In the body of a status at which clients read no result.
+    OtherStatus,
+    /// In a body or an event that has further text, such as a PHP warning or a second message.
+    WithSurplus,
 }
 
 impl Delivery {
     /// For a body that is no event stream.
-    pub fn of_body(content_type: &[u8]) -> Delivery {
+    pub fn of_body(status: StatusCode, content_type: &[u8]) -> Delivery {
+        if status == StatusCode::ACCEPTED || !status.is_success() {
+            return Delivery::OtherStatus;
+        }
+
         const JSON: &[u8] = b"application/json";
         let is_json = content_type.get(..JSON.len()).is_some_and(|start| start.eq_ignore_ascii_case(JSON));
         if is_json { Delivery::Usual } else { Delivery::OtherContentType }
@@ -105,6 +114,8 @@ pub fn check(text: Option<&[u8]>, expected: Expectation<'_>) -> Verdict {
             return by_all("the Content-Type is neither application/json nor text/event-stream");
         }
         Delivery::OtherEvent => return by_all("the event's name is not `message`"),
+        Delivery::OtherStatus => return by_all("the result has an HTTP status at which clients read none"),
+        Delivery::WithSurplus => return by_all("the body or event has further text beside the answer"),
     }
     if expected.revision > STATELESS_REVISION {
         return Verdict::Unchecked(Unchecked::Revision);

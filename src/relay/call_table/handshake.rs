@@ -2,13 +2,16 @@
 //!
 //! The handshake is `initialize` and `tools/list`. Each failed start has one problem.
 
+use std::sync::Arc;
+
 use hyper::StatusCode;
 
-use super::{Call, CallEnd, CallTable, Notice, Reporter, Scope};
+use super::{Call, CallEnd, CallTable, Notice, Reporter, Scope, label};
 use crate::activity::conversation::INITIALIZED;
 use crate::activity::conversation::starts::ProblemKind;
 use crate::event::ErrorClass;
 use crate::event::error_class::{INVALID_PARAMS, METHOD_NOT_FOUND};
+use crate::relay::scanner::Message;
 
 /// The end of the server's process.
 #[derive(Clone, Copy, Debug)]
@@ -52,6 +55,12 @@ impl Call {
         let is_refused = end.status.is_some_and(|status| matches!(status.as_u16(), 400 | 404 | 405));
         self.method == DISCOVER
             && (has_exited || is_refused || matches!(end.code, Some(METHOD_NOT_FOUND | INVALID_PARAMS)))
+    }
+
+    /// The revision in the answer to `initialize`, if it is newer than the requested one. A client asks for the newest that it knows.
+    pub fn newer_revision(&self, answer: &Message) -> Option<Arc<str>> {
+        let requested = self.peer.version.as_ref().filter(|_| self.method == "initialize")?;
+        label(&answer.version).filter(|chosen| chosen > requested)
     }
 
     /// Whether it is a request without which a client offers no tool.

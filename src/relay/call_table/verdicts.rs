@@ -8,7 +8,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::handshake::DISCOVER;
 use super::{Call, CallEnd, CallTable, Channel, Reporter, Scope};
 use crate::event::ErrorClass;
-use crate::event::error_class::is_about_input;
+use crate::event::error_class::{is_about_input, missing_name};
 use crate::event::tool_calls::STATELESS_REVISION;
 use crate::platform::mcp::answer_check::{self, Expectation, OutputSchema, Unchecked, Verdict};
 use crate::relay::scanner::{Message, ToolsPage};
@@ -95,14 +95,18 @@ impl<R: Reporter> CallTable<R> {
 }
 
 impl Call {
-    /// Whether an error's text is about the call's input.
+    /// Whether an error's text is about the call's input. It may quote an argument, or miss a name from one, as from a query.
     pub fn is_subject_of(&self, error: &[u8]) -> bool {
-        let is_outside_word =
-            |byte: Option<&u8>| !byte.is_some_and(|byte| byte.is_ascii_alphanumeric() || *byte == b'_');
-        let is_quoted = |value: &Vec<u8>| {
-            memchr::memmem::find_iter(error, value)
-                .any(|at| is_outside_word(error[..at].last()) && is_outside_word(error.get(at + value.len())))
-        };
-        is_about_input(error, self.argument_values.iter().any(is_quoted))
+        let arguments = &self.argument_values;
+        let quotes_argument = arguments.iter().any(|value| has_word(error, value))
+            || missing_name(error).is_some_and(|name| arguments.iter().any(|value| has_word(value, name)));
+        is_about_input(error, quotes_argument)
     }
+}
+
+fn has_word(text: &[u8], word: &[u8]) -> bool {
+    let is_outside_word =
+        |byte: Option<&u8>| !byte.is_some_and(|byte| byte.is_ascii_alphanumeric() || *byte == b'_');
+    memchr::memmem::find_iter(text, word)
+        .any(|at| is_outside_word(text[..at].last()) && is_outside_word(text.get(at + word.len())))
 }

@@ -56,7 +56,7 @@ struct ExchangeState {
     responses: Scanner,
     /// The parser of the response, if it is an event stream.
     events: Option<EventParser>,
-    /// The messages of the current event, which a client gets only at its end.
+    /// The messages of the current event, which a client gets only at its end, or of the current piece of a body.
     undispatched: Vec<Message>,
     is_compressed: bool,
     /// Hash of the id from which the stream can be resumed.
@@ -141,8 +141,10 @@ impl Exchange {
         state.is_compressed = headers::is_compressed(&head.headers);
         state.events = is_event_stream(&head.headers).then(EventParser::default);
         if state.events.is_none() {
-            channel.delivery =
-                Delivery::of_body(head.headers.get(CONTENT_TYPE).map_or(&[], HeaderValue::as_bytes));
+            channel.delivery = Delivery::of_body(
+                head.status,
+                head.headers.get(CONTENT_TYPE).map_or(&[], HeaderValue::as_bytes),
+            );
         }
         let is_stream = self.method == Method::GET && head.status.is_success() && state.events.is_some();
         let mut table = self.proxy.watcher.table();
@@ -196,7 +198,11 @@ impl Exchange {
             self.proxy.watcher.table().on_server_message(channel, &message, Instant::now())
         };
         let Some(events) = events else {
-            return responses.push(piece, |message| on_message(channel, message));
+            responses.push(piece, |message| undispatched.push(message));
+            if responses.has_surplus() {
+                channel.delivery = Delivery::WithSurplus;
+            }
+            return undispatched.drain(..).for_each(|message| on_message(channel, message));
         };
         events.push(piece, |part| match part {
             EventPart::Data(data) => responses.push(data, |message| {
@@ -206,7 +212,8 @@ impl Exchange {
                 }
             }),
             EventPart::End { id, name } => {
-                channel.delivery = Delivery::of_event(name);
+                channel.delivery =
+                    if responses.has_surplus() { Delivery::WithSurplus } else { Delivery::of_event(name) };
                 undispatched.drain(..).for_each(|message| on_message(channel, message));
                 channel.delivery = Delivery::Usual;
                 responses.reset();

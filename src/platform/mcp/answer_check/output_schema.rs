@@ -4,7 +4,7 @@ use std::fmt::{self, Write as _};
 use std::sync::OnceLock;
 
 use boon::{
-    Compiler, ErrorKind, Format, InstanceToken, SchemaIndex, Schemas, SchemeUrlLoader, ValidationError,
+    Compiler, ErrorKind, Format, InstanceToken, SchemaIndex, Schemas, SchemeUrlLoader, Type, ValidationError,
 };
 use serde_json::Value;
 
@@ -95,9 +95,20 @@ impl OutputSchema {
                 other.keyword_path().map_or("false", |path| path.keyword)
             ),
         };
-        // The clients have other dialects of patterns, and round differently.
-        let is_tolerated = matches!(error.kind, ErrorKind::Pattern { .. } | ErrorKind::MultipleOf { .. });
-        Violation { text, is_tolerated }
+        Violation { text, is_tolerated: self.may_tolerate(&error.kind) }
+    }
+
+    /// The clients have other dialects of patterns, and round differently. Only one of them reads some keywords.
+    fn may_tolerate(&self, kind: &ErrorKind<'_, '_>) -> bool {
+        match kind {
+            ErrorKind::Pattern { .. }
+            | ErrorKind::Format { .. }
+            | ErrorKind::MultipleOf { .. }
+            | ErrorKind::Dependency { .. } => true,
+            ErrorKind::Type { got: Type::Null, .. } => self.text.contains(r#""nullable":true"#),
+            ErrorKind::AnyOf | ErrorKind::OneOf(_) => self.text.contains(r#""pattern":"#),
+            _ => false,
+        }
     }
 }
 
@@ -142,6 +153,18 @@ mod tests {
     }
 
     #[test]
+    fn a_violation_that_one_client_accepts_is_tolerated() {
+        for (schema, content, is_tolerated) in [
+            (json!({ "type": "string" }), Value::Null, false),
+            (json!({ "type": "string", "nullable": true }), Value::Null, true),
+            (json!({ "anyOf": [{ "pattern": "^b" }, { "type": "null" }] }), json!("a"), true),
+        ] {
+            let Verdict::Rejected(violation) = check(&schema, &content) else { panic!("{schema}") };
+            assert_eq!(violation.is_tolerated, is_tolerated, "{schema}");
+        }
+    }
+
+    #[test]
     fn a_schema_that_would_fetch_or_hang_is_not_applied() {
         let refer = |level: usize| json!({ "$ref": format!("#/$defs/{level}") });
         let mut levels = Value::from_iter(
@@ -156,6 +179,7 @@ mod tests {
             json!({ "$ref": "#" }),
             json!({ "$defs": levels, "$ref": "#/$defs/0" }),
             json!({ "pattern": "(a{1000}){1000}" }),
+            json!({ "pattern": r"(?:\d){0}".repeat(1500) }),
             nested,
         ] {
             assert_eq!(check(&schema, &json!("a")), Verdict::Unchecked(Unchecked::Schema), "{schema}");

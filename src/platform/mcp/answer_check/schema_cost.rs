@@ -10,8 +10,9 @@ const MAX_DEPTH: usize = 48;
 const MAX_NESTING: usize = 32;
 /// A step stands for this many bytes of text, or words of an `enum`.
 const UNITS_PER_STEP: usize = 16;
-/// Limits on a schema's patterns, and on the bytes of each when it is compiled.
+/// Limits on a schema's patterns, and on the bytes of each as text and when it is compiled.
 const MAX_PATTERNS: usize = 32;
+const MAX_PATTERN_LEN: usize = 512;
 const MAX_PATTERN_SIZE: usize = 64 << 10;
 
 /// Whether a schema compiles quickly, and all its references are pointers into itself.
@@ -38,10 +39,11 @@ pub(super) fn is_compilable(root: &Value) -> bool {
 
     // In a schema, these classes have only ASCII.
     let is_small = |pattern: &&String| {
-        regex::RegexBuilder::new(&pattern.replace(r"\d", "[0-9]").replace(r"\w", "[0-9A-Za-z_]"))
-            .size_limit(MAX_PATTERN_SIZE)
-            .build()
-            .is_ok()
+        pattern.len() <= MAX_PATTERN_LEN
+            && regex::RegexBuilder::new(&pattern.replace(r"\d", "[0-9]").replace(r"\w", "[0-9A-Za-z_]"))
+                .size_limit(MAX_PATTERN_SIZE)
+                .build()
+                .is_ok()
     };
     // In draft 4, `id` changes what a pointer means.
     let is_draft_4 = root["$schema"].as_str().is_some_and(|draft| draft.contains("draft-04"));
@@ -111,6 +113,8 @@ impl Walk<'_> {
                 | "unevaluatedProperties" => {
                     children().try_for_each(|child| self.apply(inner, child, depth_left))?
                 }
+                // A search may try many states of a pattern at each byte.
+                "pattern" => self.spend(length_of(value))?,
                 "enum" | "required" => self.spend(length_of(inner) / UNITS_PER_STEP)?,
                 "uniqueItems" => self.spend(value.to_string().len() / UNITS_PER_STEP)?,
                 _ => {}
