@@ -61,6 +61,15 @@ impl Export {
         }
     }
 
+    /// The name of a line's service, if that keeps appending lines that are lists of records.
+    pub(crate) fn live_list_of(line: &[u8]) -> Option<String> {
+        if !line.starts_with(b"{") {
+            return None;
+        }
+        let export = Export::detect_documents(line)?;
+        export.form.live.then(|| export.form.name.clone())
+    }
+
     fn listed(form: &'static Form, header: Option<tables::Header>) -> Export {
         Export { form: Cow::Borrowed(form), header }
     }

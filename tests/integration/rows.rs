@@ -159,11 +159,15 @@ fn a_lines_level_outranks_that_of_stderr_however_few_have_one() {
 }
 
 fn run_pipeline(log: &str) -> Vec<Value> {
+    run_to_end(log).json()
+}
+
+fn run_to_end(log: &str) -> ProcessOutput {
     let dir = test_dir();
     write_file(dir.path(), "shop.log", log);
     let pipeline = "sources: { in: { file: { paths: [shop.log] } } }\nstages: [ { parse: { unwrap: true } } ]\n\
                     sinks: { out: { console: { format: json } } }\n";
-    mcpp(["run", "--once", &write_file(dir.path(), "app.yaml", pipeline)]).output().assert_code(0).json()
+    mcpp(["run", "--once", &write_file(dir.path(), "app.yaml", pipeline)]).output().assert_code(0)
 }
 
 #[test]
@@ -369,4 +373,29 @@ fn an_attribute_replaces_no_message_and_is_not_lost() {
     let event = &run_on(&to_lines([row]), &["logs", "--format=json"]).json()[0];
     let found = ["message", "log_message", "search.keyword"].map(|key| &event[key]);
     assert_eq!(json!(found), json!(["no route", "inner", "shoes"]));
+}
+
+#[test]
+fn an_envelope_gives_its_stream_under_any_name_and_hides_no_logger() {
+    let log = to_lines(
+        ["stdout", "stderr"]
+            .map(|stream| json!({ "source": stream, "logger": "shipper", "log": line("INFO") })),
+    );
+
+    for events in [run_on(&log, &["logs", "--format=json"]).json(), run_pipeline(&log)] {
+        let event = events.iter().find(|event| event["stream"] == "stderr").unwrap();
+        assert_eq!(
+            json!([event["source"], event["logger"], event["log_logger"]]),
+            json!(["stderr", "shipper", "api"])
+        );
+    }
+}
+
+#[test]
+fn a_pipeline_says_that_it_splits_no_list_of_records() {
+    let record = json!({ "timeUnixNano": "1777906800000000000", "body": { "stringValue": line("ERROR") } });
+    let log = to_lines([json!({ "resourceLogs": [{ "scopeLogs": [{ "logRecords": [record] }] }] })]);
+
+    run_to_end(&log).assert_stderr_contains("is a list of OpenTelemetry's records");
+    assert!(!run_on(&log, &["logs"]).stderr.contains("is a list"));
 }

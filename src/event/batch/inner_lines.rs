@@ -63,10 +63,13 @@ impl InnerLines {
 }
 
 impl Batch {
-    /// Gives a row the logger of its envelope, and keeps that of its line.
-    pub fn set_outer_logger(&mut self, at: usize, logger: Span) {
+    /// Gives a row the logger of its envelope, and keeps that of its line. Returns the latter if it is another one.
+    pub fn set_outer_logger(&mut self, at: usize, logger: Span) -> Option<Cell> {
         let own = self.replace_logger(at, Cell::Text(logger));
         self.inner_lines.loggers.entry(self.rows[at].key).or_insert(own);
+
+        let Cell::Text(text) = own else { return None };
+        (self.text.stored(text) != self.text.stored(logger)).then_some(own)
     }
 
     fn replace_logger(&mut self, at: usize, logger: Cell) -> Cell {

@@ -168,6 +168,7 @@ impl SampledForm {
         let [server, container, stream] = [Part::Server, Part::Container, Part::Stream]
             .map(|part| find_path(listed.unwrap_or(&CATALOG.unlisted), part, has));
         let server = named.server.clone().or(server);
+        let stream = stream.or_else(|| find_stream(&records).filter(|_| !lines.is_empty()));
 
         let description = describe(&lines, [("time", &time), ("level", &level), ("server", &server)])?;
         if lines.is_empty() {
@@ -562,6 +563,16 @@ fn has_times(records: &[SampledRecord<'_>], name: &str) -> bool {
     let falls = times.windows(2).filter(|pair| pair[0] > pair[1]).count();
     let is_ordered = 3 * rises.min(falls) <= rises.max(falls) && (rises + falls > 0 || times.len() < 3);
     !times.is_empty() && 10 * times.len() >= 9 * records.len() && is_ordered
+}
+
+/// A field whose values are streams, such as `source` of Docker's log drivers.
+fn find_stream(records: &[SampledRecord<'_>]) -> Option<String> {
+    let has_stream = |record: &SampledRecord<'_>, name: &str| {
+        value_of(record, name).is_some_and(|value| value == b"stdout" || value == b"stderr")
+    };
+    // A record whose line is an object may have any field inside that.
+    let mut outer = names(records).into_iter().filter(|name| !name.contains('.'));
+    outer.find(|name| is_most(records, |record| has_stream(record, name)))
 }
 
 /// The field with the levels, if `parse` finds none.

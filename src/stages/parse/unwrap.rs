@@ -24,6 +24,7 @@ use crate::event::{Batch, Row, RowFlags, SharedOrigin, json};
 use crate::grammar::formats::{LineTime, parse_time, parse_time_prefix};
 use crate::input::envelope::place;
 use crate::input::envelope::sampled_form::SampledForm;
+use crate::input::exports::Export;
 
 /// The most records and bytes in a sample.
 const SAMPLE_RECORDS: usize = 200;
@@ -147,6 +148,12 @@ impl Decision {
             named.warn_of_missing(log, |name| {
                 sample.iter().any(|record| place::text_of(record, name).is_some())
             });
+            if let Some(service) = sample.first().and_then(|record| Export::live_list_of(record)) {
+                tracing::warn!(
+                    "each line of {log} is a list of {service}'s records, and is read as one JSON record; to get them, pipe the \
+                     file into `mcpp logs -`, or send them to the source `otlp`"
+                );
+            }
         }
 
         // Held records still need the form that has split them.

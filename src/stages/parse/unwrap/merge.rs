@@ -165,12 +165,14 @@ impl Merger<'_> {
         if has_own_level_text {
             batch.set(at, Field::LEVEL_TEXT, Cell::Text(extra.level_text));
         }
-        if !extra.logger.is_empty() {
-            batch.set_outer_logger(at, extra.logger);
-        }
+        let replaced_logger =
+            if extra.logger.is_empty() { None } else { batch.set_outer_logger(at, extra.logger) };
 
         merge_text(batch, &mut outer, &line, envelope, form);
         merge_fields(batch, &mut outer, &mut line, kept_level);
+        if let Some(value) = replaced_logger {
+            add_field(batch, &mut outer, "log_logger", value);
+        }
         if let Some(lifted) = form.lifted_fields(envelope) {
             // `extract` must find a call whose members a service has moved into an object of its own.
             let mut fields = batch.store_members(&lifted);
@@ -266,9 +268,7 @@ fn keep_message_as_field(batch: &mut Batch, outer: &mut Row, envelope: &str) {
             && let Some(text) = messages.member(name).and_then(|value| value.as_str())
         {
             let value = Cell::Text(batch.text.push(text.as_bytes()));
-            let field = RecordField { key: batch.text.push(name.as_bytes()), value };
-            let fields = Vec::from_iter(batch.record_fields(outer).iter().copied().chain([field]));
-            return set_fields(batch, outer, &fields);
+            return add_field(batch, outer, name, value);
         }
     }
 }
@@ -306,6 +306,12 @@ fn merge_fields(batch: &mut Batch, outer: &mut Row, line: &mut Row, kept_level: 
 
     set_fields(batch, outer, &of_outer);
     set_fields(batch, line, &of_line);
+}
+
+fn add_field(batch: &mut Batch, row: &mut Row, name: &str, value: Cell) {
+    let field = RecordField { key: batch.text.push(name.as_bytes()), value };
+    let fields = Vec::from_iter(batch.record_fields(row).iter().copied().chain([field]));
+    set_fields(batch, row, &fields);
 }
 
 fn set_fields(batch: &mut Batch, row: &mut Row, fields: &[RecordField]) {
