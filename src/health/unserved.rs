@@ -72,7 +72,8 @@ pub fn find(facts: &Facts<'_>, reported: impl FnOnce() -> Vec<Finding>) -> Vec<F
         // Those whom a server without any success refuses may all be strangers.
         let is_refusing = failed.refusals >= failures + failed.rejections;
         let has_served = attempts.last_success().max(history.last_success) > 0;
-        let is_harmless = is_refusing && !has_served || has_only_usual_empty_lists(history, &failed);
+        let is_harmless =
+            is_refusing && !has_served || unanswered == 0 && affects_only_strangers(history, &failed, since);
         let severity = if is_harmless { Severity::Warning } else { Severity::Failing };
         let why =
             format!("{} since {}", describe(&failed, unanswered, is_refusing), past_time(since, facts.now));
@@ -91,13 +92,13 @@ pub fn find(facts: &Facts<'_>, reported: impl FnOnce() -> Vec<Finding>) -> Vec<F
         .collect()
 }
 
-/// Whether the failures are empty lists for kinds of client that have never had tools, such as an anonymous uptime check.
-fn has_only_usual_empty_lists(history: &ServiceHistory, failed: &FailedAttempts) -> bool {
-    let kinds = &history.client_kinds.0;
-    failed.calls == 0
-        && failed.latest.as_ref().is_some_and(|latest| latest.text == EMPTY_LIST)
-        && kinds.values().all(|kind| kind.last_failure().is_none())
-        && kinds.values().any(|kind| kind.has_always_had_no_tools(&history.attempts))
+/// Whether only kinds of client get nothing that were never served, such as an uptime check, and that is no news.
+fn affects_only_strangers(history: &ServiceHistory, failed: &FailedAttempts, since: Nanos) -> bool {
+    let served_kinds = &history.client_kinds.0;
+    failed.is_refusal_or_empty_list()
+        && history.attempts.has_had_strangers(since)
+        && !served_kinds.is_empty()
+        && served_kinds.values().all(|kind| kind.last_failure().is_none())
 }
 
 /// Whether a client has continued after handshakes in which the server has chosen a newer revision. Its later requests have that

@@ -252,3 +252,26 @@ fn an_early_call_of_another_client_does_not_hold_back_the_page() {
     };
     assert!(changes("{}", 180, line).contains(&"firing critical requests_refused".to_owned()));
 }
+
+#[test]
+fn refusals_page_only_if_they_are_new_or_hit_a_known_client() {
+    let refusal = |client: &str| {
+        let details = json!({ "message": "request failed", "mcpp.problem": "refused", "http.response.status_code": 400, "mcpp.client": client });
+        with(served("initialize"), details)
+    };
+    for (early, later, pages) in
+        [("checker", "checker", false), ("checker", "desk", true), ("", "checker", true)]
+    {
+        let line = |step: usize| match step {
+            0 if !early.is_empty() => refusal(early),
+            0..6 => served("initialize"),
+            _ => refusal(later),
+        };
+        let found = changes("{}", 60, line);
+        assert_eq!(
+            found.contains(&"firing critical requests_refused".to_owned()),
+            pages,
+            "{early} {later}: {found:?}"
+        );
+    }
+}

@@ -16,7 +16,7 @@ use crate::activity::counts::{Merge, Pairs, ToolCounts};
 use crate::activity::periods::WEEK;
 use crate::event::error_class::{ELICITATION_REQUIRED, INVALID_PARAMS, METHOD_NOT_FOUND, RESOURCE_NOT_FOUND};
 use crate::event::tool_calls::{LISTED_TOOLS, LOCKED_OUT, NEWER_REVISION, TOLERATED};
-use crate::event::{ErrorClass, MINUTE, Nanos};
+use crate::event::{DAY, ErrorClass, MINUTE, Nanos};
 
 /// The text of the failure that an empty list is.
 pub const EMPTY_LIST: &str = "the list of tools is empty";
@@ -91,6 +91,12 @@ pub struct FailedRequest {
 }
 
 impl FailedAttempts {
+    /// Whether the server may have meant them, as for a client that it does not know.
+    pub fn is_refusal_or_empty_list(&self) -> bool {
+        let is_empty_list = self.latest.as_ref().is_some_and(|latest| latest.text == EMPTY_LIST);
+        self.calls == 0 && self.requests > 0 && (is_empty_list || self.refusals >= self.requests)
+    }
+
     fn of_list(time: Nanos, text: String) -> FailedAttempts {
         FailedAttempts::of_answer("tools/list", time, text)
     }
@@ -294,8 +300,8 @@ pub struct AttemptHistory {
     progress: BTreeMap<Nanos, u64>,
     /// The latest sign that the server has tools.
     last_tools: Option<Nanos>,
-    /// The first empty list without earlier tools.
-    first_empty_list: Option<Nanos>,
+    /// The latest sign that some requests get nothing although the server works: a refusal or an empty list that was no outage.
+    last_mixed: Option<Nanos>,
     /// Whether these are the attempts of one kind of client.
     is_one_kind: bool,
 }
@@ -323,7 +329,7 @@ impl AttemptHistory {
                 self.add_failures(end, Step::Listing, lists)
             }
             _ => {
-                self.first_empty_list.get_or_insert(end);
+                self.last_mixed = self.last_mixed.max(Some(end));
                 self.add_success(end, Step::Listing);
             }
         }
@@ -357,13 +363,22 @@ impl AttemptHistory {
     fn add_success(&mut self, end: Nanos, step: Step) {
         let latest = self.served.entry(step).or_default();
         *latest = end.max(*latest);
-        self.failed.retain(|(time, own), _| *time > end || !step.ends(*own, self.is_one_kind));
+
+        self.failed.retain(|(time, own), failed| {
+            let has_ended = *time <= end && step.ends(*own, self.is_one_kind);
+            if has_ended && failed.is_refusal_or_empty_list() {
+                self.last_mixed = self.last_mixed.max(Some(end));
+            }
+            !has_ended
+        });
     }
 
     /// Adds the failures of a window, unless a success has followed.
     pub fn add_failures(&mut self, end: Nanos, step: Step, failed: FailedAttempts) {
         if !self.served.iter().any(|(served, time)| *time >= end && served.ends(step, self.is_one_kind)) {
             self.failed.entry((end, step)).or_default().merge(failed);
+        } else if failed.is_refusal_or_empty_list() {
+            self.last_mixed = self.last_mixed.max(Some(end));
         }
     }
 
@@ -377,11 +392,9 @@ impl AttemptHistory {
         self.served.values().copied().max().unwrap_or(0)
     }
 
-    /// Whether these attempts had an empty list already while `server` still gave tools to others.
-    pub fn has_always_had_no_tools(&self, server: &AttemptHistory) -> bool {
-        self.last_tools.is_none()
-            && self.first_empty_list.is_some()
-            && self.first_empty_list <= server.last_tools
+    /// Whether it was usual in the day before `time` that some requests got nothing while the server worked.
+    pub fn has_had_strangers(&self, time: Nanos) -> bool {
+        self.last_mixed.is_some_and(|last| time - last < DAY)
     }
 
     /// About how many long calls are being served.
@@ -422,7 +435,7 @@ impl AttemptHistory {
     /// Follows a clock that was set back.
     pub fn rewind(&mut self, by: Nanos) {
         self.served.values_mut().for_each(|time| *time -= by);
-        self.first_empty_list = self.first_empty_list.map(|first| first - by);
+        self.last_mixed = self.last_mixed.map(|last| last - by);
         self.progress.clear();
 
         for ((end, step), mut failed) in std::mem::take(&mut self.failed) {

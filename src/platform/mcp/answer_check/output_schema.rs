@@ -90,6 +90,9 @@ impl OutputSchema {
             ErrorKind::Required { want } => {
                 format!("`{place}` lacks `{}`, which the output schema requires", want.first().unwrap_or(&""))
             }
+            ErrorKind::AdditionalProperties { .. } => {
+                format!("`{place}` violates `additionalProperties` of the output schema")
+            }
             other => format!(
                 "`{place}` violates `{}` of the output schema",
                 other.keyword_path().map_or("false", |path| path.keyword)
