@@ -51,7 +51,7 @@ pub(super) async fn select_by(
 ) -> Result<(ResolvedSelection, Vec<Deployment>), CommandError> {
     let all = backend.list().await.map_err(|error| fail(&error.to_string()))?;
     let choice = resolve(selection, &all)?;
-    hints::suggest_project_if_empty(selection, &all);
+    hints::explain_selection(selection, &all);
     let chosen = filter_selected(all, &choice);
     Ok((choice, chosen))
 }

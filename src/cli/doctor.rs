@@ -220,7 +220,7 @@ async fn select(
         chosen = running_servers(backend, all.to_vec()).await;
     }
     if chosen.is_empty() {
-        deployments::hints::suggest_project_if_empty(&selection, all);
+        deployments::hints::explain_selection(&selection, all);
         deployments::hints::explain_empty(backend, "doctor", is_text).await;
     }
     Ok(chosen)

@@ -7,7 +7,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
 use crate::net::tasks;
-use crate::platform::discovery::{self, ClusterChoice, EngineChoice, Environment};
+use crate::platform::discovery::{self, ClusterChoice, EngineChoice, Environment, PodExclusions};
 use crate::platform::{Client, EngineProduct, SharedBackend, backend};
 
 use super::{CommandError, CommandResult, DONE, INTERRUPTED, fail, signals, usage};
@@ -114,6 +114,12 @@ pub struct BackendKindFlags {
     /// Take the container of this name in each pod as the server, and read only its log.
     #[arg(long, value_name = "NAME")]
     pub container: Option<String>,
+    /// Omit this Kubernetes namespace; accepts globs, repeatable.
+    #[arg(long, value_name = "NAME")]
+    pub exclude_namespace: Vec<String>,
+    /// Omit the logs of the pods' containers of this name; accepts globs, repeatable.
+    #[arg(long, value_name = "NAME")]
+    pub exclude_container: Vec<String>,
     /// Follow at most N logs of pods, and read further ones every few seconds. Default: 50.
     #[arg(long, value_name = "N")]
     pub max_streams: Option<u32>,
@@ -129,6 +135,10 @@ impl BackendKindFlags {
             context: self.kube_context.clone(),
             namespaces: self.namespace.clone(),
             container: self.container.clone(),
+            exclusions: PodExclusions {
+                namespaces: self.exclude_namespace.clone(),
+                containers: self.exclude_container.clone(),
+            },
             node: None,
             only_pods: false,
             max_streams: self.max_streams,
@@ -154,7 +164,7 @@ impl BackendKindFlags {
             _ if self.is_cluster() => return Ok(EngineChoice::for_cluster(self.to_cluster())),
             _ if self.to_cluster() != ClusterChoice::default() => {
                 return Err(usage(
-                    "--namespace, --kube-context, --kubeconfig, --container and --max-streams need --backend kubernetes",
+                    "--namespace, --kube-context, --kubeconfig, --container, their exclusions and --max-streams need --backend kubernetes",
                 ));
             }
             Some(BackendKind::Podman) => Some(EngineProduct::Podman),

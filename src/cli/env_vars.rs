@@ -30,7 +30,10 @@ const OWN_INPUT_FLAGS: [(&str, &str); 10] = [
     ("doctor metrics test", "until where utc zone as timezone date-order no-unwrap threads quiet"),
     ("metrics test", "file desktop"),
     ("test", "since all label project"),
-    ("test", "host backend namespace kube-context kubeconfig container max-streams"),
+    (
+        "test",
+        "host backend namespace kube-context kubeconfig container exclude-namespace exclude-container max-streams",
+    ),
 ];
 
 /// Binds an environment variable to every flag of a command and its subcommands.

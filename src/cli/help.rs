@@ -56,7 +56,11 @@ const HEADINGS: [(&str, &str, &str); 17] = [
     ),
     ("stop start restart", "Selection", "template"),
     ("", "Selection", "all label project"),
-    (OBSERVERS, "Backend", "host backend namespace kube-context kubeconfig container max-streams"),
+    (
+        OBSERVERS,
+        "Backend",
+        "host backend namespace kube-context kubeconfig container exclude-namespace exclude-container max-streams",
+    ),
     ("", "Container engine", "engine host backend"),
     (
         "status",
@@ -69,7 +73,10 @@ const HEADINGS: [(&str, &str, &str); 17] = [
 
 /// The flags that only `--help` shows, by command.
 const RARE: [(&str, &str); 7] = [
-    ("", "log rules backend color no-color timezone threads kube-context kubeconfig container max-streams"),
+    (
+        "",
+        "log rules backend color no-color timezone threads kube-context kubeconfig container exclude-namespace exclude-container max-streams",
+    ),
     (
         "logs",
         "as strict grep exclude tool after-context before-context timestamps utc zone quiet header project namespace",

@@ -93,7 +93,7 @@ impl TargetFlags {
         }
         let all = client.containers(false).await.map_err(|error| fail(&error.to_string()))?;
         if self.selection.all {
-            deployments::hints::suggest_project_if_empty(&selection, &all);
+            deployments::hints::explain_selection(&selection, &all);
         }
         let selected = deployments::filter_selected(all.clone(), &deployments::resolve(&selection, &all)?);
         Ok(Chosen::new(&selection, selected, all))

@@ -699,6 +699,9 @@ fn show(args: &LogsArgs, inputs: Inputs, period: Period, env: LogsEnvironment) -
         _ if fail_on::has_matched(&outcome.run.branches) => MATCHED,
         Completeness::Damaged if !args.follow => FAILED,
         Completeness::Damaged | Completeness::LacksInput if args.is_check() => FAILED,
+        _ if args.follow && has_deployments && fail_on::has_followed_nothing(&outcome.progress) => {
+            return Err(fail("--fail-on cannot pass, because no selected container ran"));
+        }
         _ if !outcome.doubts_about_check().is_empty() => {
             return Err(fail("--fail-on cannot pass, because a record that was not understood may match"));
         }

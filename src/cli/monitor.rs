@@ -12,7 +12,7 @@ use serde_json::json;
 use tokio::sync::watch;
 
 use super::alert_files::{AlertFiles, counting_plan};
-use super::deployments::hints::suggest_project_if_empty;
+use super::deployments::hints::explain_selection;
 use super::deployments::selection::SelectionFlags;
 use super::engine_flags::BackendFlags;
 use super::run_report::report;
@@ -95,7 +95,7 @@ fn suggest_project(plan: &Plan) {
         if let Ok(runtime) = crate::net::local_runtime()
             && let Some(all) = tasks::block_on(&runtime, list)
         {
-            suggest_project_if_empty(&selection, &all);
+            explain_selection(&selection, &all);
         }
     });
 }

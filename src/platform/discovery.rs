@@ -28,12 +28,23 @@ pub struct ClusterChoice {
     pub namespaces: Vec<String>,
     /// The name of the server's container in each pod.
     pub container: Option<String>,
+    /// The namespaces and containers to omit.
+    pub exclusions: PodExclusions,
     /// Watch only the pods on this node.
     pub node: Option<String>,
     /// Do not watch the workloads of the pods.
     pub only_pods: bool,
     /// The limit of followed logs, instead of the source's default.
     pub max_streams: Option<u32>,
+}
+
+/// Names and globs of the parts of a cluster that are not read.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PodExclusions {
+    /// The namespaces whose pods are not selected.
+    pub namespaces: Vec<String>,
+    /// The containers whose logs are not read.
+    pub containers: Vec<String>,
 }
 
 impl ClusterChoice {

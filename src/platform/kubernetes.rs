@@ -10,6 +10,7 @@
 
 #[cfg_attr(not(feature = "kubernetes"), path = "kubernetes/absent.rs")]
 mod api;
+mod chosen_logs;
 mod error;
 mod objects;
 mod pod;
@@ -121,7 +122,8 @@ impl Cluster {
     }
 
     async fn start(choice: ClusterChoice) -> Result<Cluster, ClusterError> {
-        let state = ClusterState::new(choice.container.clone());
+        let mut state = ClusterState::new(choice.container.clone());
+        state.exclusions = choice.exclusions.clone();
         let mut cluster = Cluster {
             api: Arc::new(Api::connect(&choice).await?),
             choice,
@@ -143,6 +145,7 @@ impl Cluster {
                 }
             }
         }
+        cluster.state.borrow().warn_of_unused_names();
         for name in &cluster.choice.namespaces {
             if cluster.scopes.iter().flatten().any(|own| own == name)
                 && !cluster.state.borrow().has_namespace(name)

@@ -83,6 +83,10 @@ pub struct Replica {
     pub pod: String,
     /// The name of the server's container.
     pub container: String,
+    /// Whether the user has excluded its namespace, or all its containers.
+    pub is_excluded: bool,
+    /// Whether the user's choice of containers leaves a log to read.
+    pub logs: PodLogs,
     /// Whether Services send requests to it.
     pub is_ready: bool,
     /// Why the server does not run.
@@ -95,6 +99,18 @@ pub struct Replica {
     pub revised: Option<Nanos>,
     /// Its other containers that have restarted.
     pub restarted_sidecars: Vec<RestartedSidecar>,
+}
+
+/// Whether a pod has logs to read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum PodLogs {
+    /// A chosen container has run.
+    #[default]
+    Present,
+    /// None has started.
+    NotStarted,
+    /// It has none of the chosen containers.
+    NotChosen,
 }
 
 /// A container beside a pod's server that has restarted.

@@ -5,7 +5,9 @@
 //! * A Compose service's name selects its containers if nothing else matches, except for commands that change them.
 //! * A target may be qualified: `name:github`, `id:3f4e5d`, `template:github`, `group:github`, `service:github`, `project:lab`.
 //! * In Kubernetes, a name is a workload's, in any namespace unless it is `NAMESPACE/NAME`. `pod:NAME` is one pod.
-//! * Targets and `--all` form a union. Labels and projects filter it, or select on their own.
+//! * Targets and `--all` form a union. Labels and projects filter it, or select on their own. A selector that only
+//!   excludes pods narrows `--all`.
+//! * A pod that has opted out is selected only by a name, or by that label.
 //! * This process's own container is never selected, and neither is a group's standby.
 
 use std::collections::BTreeSet;
@@ -16,8 +18,10 @@ use crate::config::suggest;
 use super::deployment::{ContainerState, Deployment, TEMPLATE, proxied_by};
 use super::{compose, self_container};
 
+mod labels;
 mod unmatched;
 
+pub use labels::{LabelFilter, SELECTOR_HELP};
 pub use unmatched::Unmatched;
 
 /// Maximum number of names suggested for an unknown target.
@@ -25,6 +29,9 @@ const MAX_SUGGESTIONS: usize = 3;
 
 /// The length of the ids that container engines print.
 const SHORT_ID_LENGTH: usize = 12;
+
+/// The label by which a deployment opts in with `true`, and a pod opts out with `false`.
+pub const COLLECT_LABEL: &str = "mcpp.collect";
 
 /// Selection criteria as the user gave them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,40 +52,11 @@ pub struct Selection {
     pub is_exact: bool,
 }
 
-/// A required label.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct LabelFilter {
-    /// Its name.
-    pub key: String,
-    /// Its value; `None` = any.
-    pub value: Option<String>,
-}
-
-impl LabelFilter {
-    /// Parses each filter, ignoring empty strings.
-    pub fn parse_all(texts: &[String]) -> Vec<LabelFilter> {
-        texts.iter().filter(|text| !text.is_empty()).map(|text| LabelFilter::parse(text)).collect()
-    }
-
-    /// Parses `K=V` or `K`; the value may contain `=`, commas and newlines.
-    pub fn parse(text: &str) -> LabelFilter {
-        match text.split_once('=') {
-            Some((key, value)) => LabelFilter { key: key.to_owned(), value: Some(value.to_owned()) },
-            None => LabelFilter { key: text.to_owned(), value: None },
-        }
-    }
-
-    fn matches(&self, deployment: &Deployment) -> bool {
-        let found = deployment.label(&self.key);
-        found.is_some_and(|found| self.value.as_deref().is_none_or(|value| value == found))
-    }
-}
-
 /// Whether a deployment belongs to the platform or has opted in to collection.
 pub fn is_mcp(deployment: &Deployment) -> bool {
     deployment.label("managed-by") == Some("mcp-template")
         || deployment.label(TEMPLATE).is_some_and(|template| !template.is_empty())
-        || deployment.label("mcpp.collect") == Some("true")
+        || deployment.label(COLLECT_LABEL) == Some("true")
         || deployment.replica.is_some() && is_mcp_pod(deployment)
 }
 
@@ -231,7 +209,18 @@ impl ResolvedSelection {
     pub fn excludes(&self, deployment: &Deployment) -> bool {
         self_container::is_own(&deployment.id)
             || deployment.is_standby()
+            || deployment
+                .replica
+                .as_ref()
+                .is_some_and(|pod| pod.is_excluded || self.has_opted_out(deployment))
             || self.exclude.iter().any(|target| target.matches(deployment))
+    }
+
+    fn has_opted_out(&self, pod: &Deployment) -> bool {
+        let names_it = |target: &Target| !matches!(target, Target::Glob(_)) && target.matches(pod);
+        pod.label(COLLECT_LABEL) == Some("false")
+            && !self.targets.iter().any(names_it)
+            && !self.labels.iter().flat_map(LabelFilter::required_keys).any(|key| key == COLLECT_LABEL)
     }
 
     /// Whether a deployment is selected. Also valid for deployments that appear later.
@@ -240,8 +229,11 @@ impl ResolvedSelection {
             return false;
         }
         let narrowed = !self.labels.is_empty() || !self.projects.is_empty();
+        let only_excludes = self.labels.iter().flat_map(LabelFilter::required_keys).next().is_none();
         let chosen = if self.all || !self.targets.is_empty() {
             self.all && is_mcp(deployment) || self.targets.iter().any(|target| target.matches(deployment))
+        } else if deployment.replica.is_some() && only_excludes {
+            narrowed && is_mcp(deployment)
         } else {
             narrowed
         };
@@ -262,6 +254,8 @@ pub enum UnmatchedTarget {
         /// Similar names and their states, such as `2 running`.
         suggestions: Vec<(String, String)>,
     },
+    /// A condition on the labels of pods is no selector.
+    InvalidSelector(String),
     /// A prefix of more than one id.
     Ambiguous {
         /// The target as given.
@@ -283,6 +277,7 @@ impl fmt::Display for UnmatchedTarget {
                     suggestions.iter().map(|(name, state)| format!("'{}' ({state})", name.escape_debug()));
                 write!(f, "; did you mean {}?", names.collect::<Vec<_>>().join(" or "))
             }
+            UnmatchedTarget::InvalidSelector(text) => write!(f, "invalid selector '{text}'; {SELECTOR_HELP}"),
             UnmatchedTarget::Ambiguous { target, names } => {
                 write!(
                     f,
@@ -320,6 +315,10 @@ impl Selection {
                 }
                 Err(miss) => misses.push(miss),
             }
+        }
+        if all.iter().any(|one| one.replica.is_some()) {
+            let invalid = self.labels.iter().filter(|label| !label.is_selector());
+            misses.extend(invalid.map(|label| UnmatchedTarget::InvalidSelector(label.to_text())));
         }
         if !misses.is_empty() {
             return Err(misses);

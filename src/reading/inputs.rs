@@ -30,7 +30,7 @@ pub enum Input {
     /// The logs of desktop clients.
     Desktop(DesktopLogs),
     /// Containers of one engine, or pods of one cluster.
-    Deployments(DeploymentInput),
+    Deployments(Box<DeploymentInput>),
     /// One of several container engines, which does not answer.
     UnreachableEngine,
 }
@@ -78,12 +78,12 @@ impl Inputs {
     /// The deployments of one backend that `settings` of a `docker` source select.
     pub fn of_backend(engine: &EngineChoice, settings: Value, lines: LineOptions) -> Inputs {
         let input = DeploymentInput { engine: engine.clone(), host: None, settings };
-        Inputs { list: vec![Input::Deployments(input)], lines }
+        Inputs { list: vec![Input::Deployments(Box::new(input))], lines }
     }
 
     fn deployments(&self) -> impl Iterator<Item = &DeploymentInput> {
         self.list.iter().filter_map(|input| match input {
-            Input::Deployments(deployments) => Some(deployments),
+            Input::Deployments(deployments) => Some(&**deployments),
             _ => None,
         })
     }
@@ -183,7 +183,8 @@ fn source_name(index: usize) -> String {
 
 /// Builds the source that reads a backend, from `since` if given. `settings` has further settings of a `docker` source.
 pub fn backend_source(engine: &EngineChoice, since: Option<Nanos>, mut settings: Value) -> Value {
-    let ClusterChoice { kubeconfig, context, namespaces, container, max_streams, .. } = &engine.cluster;
+    let ClusterChoice { kubeconfig, context, namespaces, container, exclusions, max_streams, .. } =
+        &engine.cluster;
     let (kind, own) = if engine.is_cluster() {
         settings
             .as_object_mut()
@@ -192,6 +193,7 @@ pub fn backend_source(engine: &EngineChoice, since: Option<Nanos>, mut settings:
         let kubeconfig = kubeconfig.as_ref().map(|path| path.to_string_lossy());
         let own = json!({
             "kubeconfig": kubeconfig, "context": context, "namespaces": namespaces, "container": container,
+            "exclude_namespaces": exclusions.namespaces, "exclude_containers": exclusions.containers,
             "max_streams": max_streams,
         });
         ("kubernetes", own)

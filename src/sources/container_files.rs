@@ -34,6 +34,7 @@ use crate::input::{
     RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, add_pod_fields, text_schema,
 };
 use crate::net::tasks;
+use crate::platform::select::COLLECT_LABEL;
 use crate::telemetry::read_counters::GapCause;
 use crate::wording::count;
 use lost_runs::RunNumbers;
@@ -168,7 +169,16 @@ impl ContainerFiles {
 
     /// `None` if that depends on labels that are missing.
     fn selects_pod(&self, pod: &FoundPod) -> Option<bool> {
-        let is_selected = self.selects(&pod.origin.origin) && (pod.is_server || !self.wants_only_servers());
+        let origin = &pod.origin.origin;
+        let is_named = self.names.iter().any(|name| Some(name.as_str()) == origin.deployment.as_deref());
+        if origin.label(COLLECT_LABEL) == Some("false")
+            && !is_named
+            && !self.labels.contains_key(COLLECT_LABEL)
+        {
+            return Some(false);
+        }
+
+        let is_selected = self.selects(origin) && (pod.is_server || !self.wants_only_servers());
         (is_selected || !(pod.lacks_labels && self.selects_by_labels())).then_some(is_selected)
     }
 

@@ -105,10 +105,8 @@ impl Default for LabelFilters {
 
 impl LabelFilters {
     pub(super) fn to_labels(&self) -> Vec<LabelFilter> {
-        let from_pair = |(key, value): (&String, &String)| LabelFilter {
-            key: key.clone(),
-            value: (!value.is_empty()).then(|| value.clone()),
-        };
+        let from_pair =
+            |(key, value): (&String, &String)| LabelFilter::exact(key, (!value.is_empty()).then_some(value));
         match self {
             LabelFilters::Values(values) => values.iter().map(from_pair).collect(),
             LabelFilters::List(list) => LabelFilter::parse_all(list),

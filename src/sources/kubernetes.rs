@@ -27,8 +27,8 @@ use crate::input::path_patterns::{longest, validate_line_limit};
 use crate::input::{
     RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, add_pod_fields, text_schema,
 };
-use crate::platform::discovery::{ClusterChoice, EngineChoice};
-use crate::platform::select::Selection;
+use crate::platform::discovery::{ClusterChoice, EngineChoice, PodExclusions};
+use crate::platform::select::{SELECTOR_HELP, Selection};
 
 /// Entry in the list of source kinds.
 pub const KIND: SourceKind = SourceKind {
@@ -49,8 +49,8 @@ pub struct KubernetesSettings {
     /// Workloads as `NAME` or `NAMESPACE/NAME`, globs such as `mcp-*`, templates, or `pod:NAME`.
     #[serde(default)]
     pub targets: Vec<String>,
-    /// Read only pods with all of these labels: a map (an empty value matches any value), or a list of `KEY=VALUE` and
-    /// `KEY`.
+    /// Read only pods with all of these labels: a map (an empty value matches any value), or a list of
+    /// [selectors](kubernetes.md#selecting).
     #[serde(default)]
     pub labels: LabelFilters,
     /// Workloads, globs and templates to exclude.
@@ -61,6 +61,12 @@ pub struct KubernetesSettings {
     pub namespaces: Vec<String>,
     /// Read only the container of this name in each pod.
     pub container: Option<String>,
+    /// Namespaces to omit. Accepts globs.
+    #[serde(default)]
+    pub exclude_namespaces: Vec<String>,
+    /// Containers whose logs are not read, such as `istio-*`.
+    #[serde(default)]
+    pub exclude_containers: Vec<String>,
     /// The kubeconfig file. Defaults to `KUBECONFIG`, then `~/.kube/config`, then the pod's service account.
     pub kubeconfig: Option<PathBuf>,
     /// The kubeconfig's context. Default: its current one.
@@ -100,11 +106,21 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
         ..Selection::default()
     };
     selection.all |= selection.is_empty();
+    if let Some(invalid) = selection.labels.iter().find(|label| !label.is_selector()) {
+        let message = format!("invalid selector '{}'", invalid.to_text());
+        diags.error(given.range_at(&["labels"]), message, "here", Some(SELECTOR_HELP.to_owned()));
+        return None;
+    }
+
     let cluster = ClusterChoice {
         kubeconfig: settings.kubeconfig.map(|path| given.dir.join(path)),
         context: settings.context,
         namespaces: settings.namespaces,
         container: settings.container,
+        exclusions: PodExclusions {
+            namespaces: settings.exclude_namespaces,
+            containers: settings.exclude_containers,
+        },
         ..ClusterChoice::default()
     };
     Some(Box::new(Kubernetes {

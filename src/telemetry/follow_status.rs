@@ -58,6 +58,8 @@ impl fmt::Display for FollowNotice {
 pub struct FollowStatus {
     /// Deployments currently being followed.
     pub deployments: Counter,
+    /// How often following one has begun.
+    pub starts: Counter,
     /// Times that a container switched between the API reader and the file reader.
     pub reader_changes: Counter,
     /// Reconnections to the container engine.

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::harness::mock_cluster::MockCluster;
 use crate::harness::mock_server::HttpReply;
 use crate::harness::web::Dashboard;
-use crate::harness::{Process, export, mcpp, scrape, wait_until, write_file};
+use crate::harness::{Process, export, mcpp, scrape, test_dir, wait_until, write_file};
 
 const PROD: &str = "github-66d7b857f5-df4k9";
 const STAGING: &str = "github-7cf4f59576-m49lw";
@@ -1065,4 +1065,82 @@ fn a_sidecar_between_two_runs_is_no_failed_check() {
 
     let found = health(&cluster, "--namespace more");
     assert_eq!(found["files"], "critical: its container auth ended with exit code 3, and has had 1 restart");
+}
+
+/// The namespace `more`, in which each pod's first container logs the pod's name.
+fn with_labels() -> MockCluster {
+    let cluster = MockCluster::start();
+    for (name, container, labels) in [
+        ("shop", "server", json!({ "template": "a", "app": "shop", "tier": "api" })),
+        ("pay", "proxy", json!({ "template": "a", "app": "pay" })),
+        ("db", "server", json!({ "app": "db" })),
+        ("shy", "server", json!({ "template": "a", "app": "shop", "mcpp.collect": "false" })),
+    ] {
+        let pod = pod(&cluster, name, labels, &[container, "unstarted"]);
+        cluster.objects().put(pod);
+        cluster.objects().logs.insert(format!("{name}/{container}"), log(10, &[name]));
+    }
+    cluster
+}
+
+#[test]
+fn selectors_exclusions_and_opting_out_choose_the_logs() {
+    let cluster = with_labels();
+    for (arguments, expected) in [
+        ("--label=app==shop,tier", "shop"),
+        ("--label=app in (shop, db)", "db shop"),
+        ("--label=app!=shop", "pay"),
+        ("--label=app,app notin (shop)", "db pay"),
+        ("--all", "pay shop"),
+        ("sh*", "shop"),
+        ("shy", "shy"),
+        ("--all|--exclude-container=prox*", "shop"),
+        ("--all|--exclude-namespace=mo*", ""),
+    ] {
+        let done = cluster.mcpp("logs --namespace more --format json").args(arguments.split('|')).output();
+        let mut names = done.assert_code(0).messages();
+        names.sort();
+        assert_eq!(names.join(" "), expected, "{arguments}");
+    }
+}
+
+#[test]
+fn a_name_that_selects_nothing_is_said_and_a_check_of_nothing_fails() {
+    let cluster = with_labels();
+    for (arguments, code, said) in [
+        ("--container=srever", 1, "'srever'; did you mean 'server'"),
+        ("--container=unstarted", 1, "no selected container has started"),
+        ("--container=server", 0, "without that container: more/pay"),
+        ("sh?", 0, "'sh?'; some pods are excluded"),
+        ("--label=app=shpo", 1, "'app=shpo'"),
+        ("--label=app in shop", 1, "invalid selector"),
+        ("--label=app in (shop,pya)", 0, "'app=pya'"),
+        ("--project=lab", 1, "the project 'lab'"),
+        ("--exclude-container=porxy", 0, "'porxy'"),
+        ("--label=ap!=shop", 0, "nothing is excluded by the label 'ap!=shop'"),
+    ] {
+        let check =
+            cluster.mcpp("logs --all --namespace more --fail-on level>=ERROR").args(arguments.split('|'));
+        check.output().assert_code(code).assert_stderr_contains(said);
+    }
+
+    let follower =
+        cluster.mcpp("logs --label app=shpo --namespace more --follow --fail-on level>=ERROR --until");
+    let end = chrono::Utc::now() + chrono::Duration::seconds(30);
+    follower.args([end.to_rfc3339()]).output().assert_code(1).assert_stderr_contains("cannot pass");
+}
+
+#[test]
+fn a_pipeline_says_which_name_selects_no_pod() {
+    let (cluster, dir) = (with_labels(), test_dir());
+    for (selection, said) in [("labels: [app=shpo]", "'app=shpo'"), ("targets: [shpo]", "'shpo'")] {
+        let text = format!(
+            "sources: {{ in: {{ kubernetes: {{ namespaces: [more], {selection} }} }} }}\nsinks: {{ out: {{ console: {{}} }} }}"
+        );
+        let pipeline = write_file(dir.path(), "p.yaml", text);
+        mcpp(["run", "--once", &pipeline])
+            .env("KUBECONFIG", cluster.kubeconfig().to_str().unwrap())
+            .output()
+            .assert_stderr_contains(said);
+    }
 }

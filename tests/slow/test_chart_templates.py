@@ -107,6 +107,26 @@ class ChartTemplates(Case):
                     if one["kind"] == "ConfigMap":
                         self.mcpp("check", self.write(f"{name}.yaml", one["data"]["pipeline.yaml"]))
 
+    def test_exclusions_and_own_pods_are_not_read(self) -> None:
+        logs = ["logs_one-agent-tools-0_1/server", "prod_shop_1/istio-proxy", "kube-system_dns_2/dns", *(f"logs_one-{part}-0_3/mcpp" for part in WORKLOADS)]
+        for log in logs:
+            self.write(f"pods/{log}/0.log", f"2026-01-27T16:47:00.000000000Z stdout F {log}\n")
+
+        for own_pods, expected in ((False, logs[:1]), (True, logs[:1] + logs[-2:])):
+            select = {"serversOnly": False, "excludeNamespaces": ["kube-*"], "excludeContainers": ["istio-*"], "ownPods": own_pods}
+            objects = self.render(select=select)
+            self.mcpp("check", self.write("monitor.yaml", json.dumps(self.pipeline(objects, "monitor"))))
+
+            sources = self.pipeline(objects, "agent")["sources"]
+            del sources["pods"]["container_files"]["kubernetes"]
+            text = json.dumps({"sources": sources, "sinks": {"out": {"console": {"format": "raw"}}}}).replace("/var/log", str(self.dir))
+            read = run(MCPP, "run", "--once", self.write("agent.yaml", text), "--data-dir", self.dir / str(own_pods), env=self.env)
+            self.assertCountEqual([log for log in logs if log in read], expected)
+
+    def test_agent_takes_another_data_volume(self) -> None:
+        volumes = pod(self.render(agent={"dataVolume": {"emptyDir": {}}}), "agent")["spec"]["volumes"]
+        self.assertEqual([one for one in volumes if one["name"] == "data"], [{"name": "data", "emptyDir": {}}])
+
     def test_unknown_values_are_warnings(self) -> None:
         agent: dict[str, Any] = {"serviceAccount": {"anotations": {}}, "resources": {"limit": {}}}
         self.assertEqual(

@@ -13,11 +13,14 @@ clusterName: ""
 # A Secret whose keys become variables, such as ${LOGS_TOKEN} in `sinks` or ${SLACK_URL} in `monitor.alerts`.
 secret: ""
 
-# The pods whose logs are read.
+# The pods whose logs are read. A pod with the label mcpp.collect=false opts out.
 select:
   serversOnly: true       # only the workloads of `mcpp logs --all`
   namespaces: []          # default: all
   labels: {}              # an empty value matches any
+  excludeNamespaces: []   # names and globs, such as kube-*
+  excludeContainers: []   # such as istio-*
+  ownPods: false          # let the above select this release's aggregators and monitor; with a console sink, that is a loop
 
 # Stages as in a pipeline file. They run once for each event, after the chart's `parse`, `extract`, `redact` and `enrich`: in the
 # agents, and without Kafka also on the monitor's own copy of the logs. Metrics and alerts see the result, so put a filter for one
@@ -55,6 +58,9 @@ agent:
   enabled: true
   priority: 1000000       # of its PriorityClass; 0 creates none
   dataDir: ""             # on each node; default: /var/lib/mcpp-NAMESPACE-RELEASE
+  # Another volume instead, such as { emptyDir: { sizeLimit: 1Gi } }; agents cannot share one. If it ends with the pod, the next agent
+  # sends the existing logs again, and the spool and dead letters are lost.
+  dataVolume: {}
   nodeSelector: { kubernetes.io/os: linux }
   tolerations: [ { operator: Exists } ]
   affinity: {}            # default: not on Fargate or virtual kubelets

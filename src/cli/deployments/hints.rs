@@ -57,10 +57,12 @@ pub(in crate::cli) async fn explain_empty(backend: &SharedBackend, command: &'st
     }
 }
 
-/// Prints the whole command for the Compose project of the working directory, if `selection` is an empty `--all`.
-pub(in crate::cli) fn suggest_project_if_empty(selection: &Selection, all: &[Deployment]) {
+/// Prints the whole command for the Compose project of the working directory, if `selection` is an empty `--all`. For
+/// another, prints the names in it that select nothing.
+pub(in crate::cli) fn explain_selection(selection: &Selection, all: &[Deployment]) {
     if !selection.is_only_all() {
-        return;
+        selection.describe_unused_exclusions(all).iter().for_each(|text| print_notice(text));
+        return selection.describe_unused_names(all).iter().for_each(|text| print_notice(text));
     }
 
     let labelled = selection.to_matcher();

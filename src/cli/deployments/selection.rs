@@ -16,7 +16,8 @@ pub struct SelectionFlags {
     /// Kubernetes also the workloads of the platform, ToolHive and kmcp.
     #[arg(long)]
     pub all: bool,
-    /// Select containers with this label: KEY=VALUE, or KEY for any value. If repeated, all must match.
+    /// Select containers with this label: KEY=VALUE, or KEY for any value. If repeated, all must match. Pods also take
+    /// kubectl's selectors: 'app in (a,b),tier!=db'.
     #[arg(long, value_name = "KEY=VALUE")]
     pub label: Vec<String>,
     /// Select containers of this Compose project.

@@ -43,7 +43,7 @@ impl ViewSelection {
     ) -> ViewSelection {
         let all = all_containers(engines);
         if audience == Audience::Programs || !selection.is_only_all() {
-            hints::suggest_project_if_empty(&selection, &all);
+            hints::explain_selection(&selection, &all);
             return ViewSelection { selection, probed: None, notice: None };
         }
 

@@ -7,10 +7,11 @@ use super::{InputFlags, InputUse};
 use crate::cli::deployments::engines::{ListedEngine, all_containers};
 use crate::cli::deployments::hints::{MAX_LISTED, Suggestion, running_here};
 use crate::cli::deployments::view_selection::{Audience, ViewSelection};
-use crate::cli::{CommandError, DONE, FAILED, engine_flags, usage};
+use crate::cli::{CommandError, DONE, FAILED, engine_flags, fail, print_notice, usage};
 use crate::net::tasks;
 use crate::platform::Deployment;
 use crate::platform::deployment::ContainerState;
+use crate::platform::replica::PodLogs;
 use crate::platform::select::{Selection, UnmatchedTarget};
 use crate::reading::Extent;
 use crate::reading::arguments::may_be_path;
@@ -52,17 +53,24 @@ pub(super) fn resolve(
             }
         }
 
+        if let Some(why) = explain_missing_logs(&chosen, flags.engine.kind.container.as_deref()) {
+            if purpose.needs_records && !follows {
+                return Err(fail(&why));
+            }
+            print_notice(&why);
+        }
+
         let mut settings = flags.selection.to_source_of(&view.selection, &targets);
         settings["events"] = purpose.has_events.into();
         settings["read"] = purpose.read_mode.into();
         let to_input = |engine: ListedEngine| match engine.error() {
             // A followed source waits for its engine.
             Some(_) if !follows => Input::UnreachableEngine,
-            _ => Input::Deployments(DeploymentInput {
+            _ => Input::Deployments(Box::new(DeploymentInput {
                 engine: engine.choice,
                 host: engine.name,
                 settings: settings.clone(),
-            }),
+            })),
         };
         Ok(engines.into_iter().map(to_input).collect())
     })
@@ -93,6 +101,20 @@ pub(in crate::cli) fn explain_paths(error: CommandError, targets: &[String]) -> 
     error.with_hint(&String::from_iter(targets.iter().filter(|target| may_be_path(target)).map(explain)))
 }
 
+/// Why there is nothing to read, if pods are selected and none has a log.
+fn explain_missing_logs(chosen: &[&Deployment], container: Option<&str>) -> Option<String> {
+    let logs = Vec::from_iter(chosen.iter().filter_map(|one| Some(one.replica.as_ref()?.logs)));
+    if logs.is_empty() || logs.contains(&PodLogs::Present) {
+        return None;
+    }
+    Some(match container {
+        Some(name) if !logs.contains(&PodLogs::NotStarted) => {
+            format!("there is no log to read: --container '{name}' selects nothing in these pods")
+        }
+        _ => "there is no log to read: no selected container has started".to_owned(),
+    })
+}
+
 /// Says why the selected deployments may show nothing.
 fn explain_silence(chosen: &[&Deployment], follows: bool) {
     if follows && !chosen.is_empty() && chosen.iter().all(|one| one.state == ContainerState::Exited) {
@@ -101,6 +123,14 @@ fn explain_silence(chosen: &[&Deployment], follows: bool) {
             _ => (format!("all {} have", chosen.len()), "one of them starts"),
         };
         eprintln!("mcpp: {who} exited; waiting until {it} again; press Ctrl-C to exit");
+    }
+
+    let lacks_container =
+        |one: &&&Deployment| one.replica.as_ref().is_some_and(|pod| pod.logs == PodLogs::NotChosen);
+    let unread = BTreeSet::from_iter(chosen.iter().filter(lacks_container).map(|one| one.scoped_name()));
+    if !unread.is_empty() {
+        let names = Vec::from_iter(unread.into_iter().take(MAX_LISTED)).join(", ");
+        eprintln!("mcpp: not reading the pods without that container: {names}");
     }
 
     let waiting = chosen.iter().filter(|one| one.state == ContainerState::Waiting);

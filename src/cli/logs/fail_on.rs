@@ -43,6 +43,13 @@ pub(super) fn has_matched(branches: &[(String, Arc<BranchCounters>)]) -> bool {
     branches.iter().any(|(name, counters)| name == SINK && counters.delivered.get() > 0)
 }
 
+/// Whether a check that follows has ended without a deployment and without a record.
+pub(super) fn has_followed_nothing(progress: &Progress) -> bool {
+    let mut branches = progress.branches.get().into_iter().flatten();
+    progress.follow.starts.get() == 0
+        && branches.any(|(name, counters)| name == SINK && counters.read.get() == 0)
+}
+
 /// Stops the run at the first match.
 pub(super) fn stop_on_match(progress: Arc<Progress>, stop: watch::Sender<bool>) {
     crate::cli::in_background(move || {

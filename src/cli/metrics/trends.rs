@@ -94,7 +94,7 @@ impl Trends {
                 UnmatchedTarget::NotFound { target, .. } => {
                     format!("no samples recorded for '{target}'")
                 }
-                UnmatchedTarget::Ambiguous { .. } => miss.to_string(),
+                UnmatchedTarget::Ambiguous { .. } | UnmatchedTarget::InvalidSelector(_) => miss.to_string(),
             };
             CommandError::new(FAILED, misses.into_iter().map(describe))
         })?;

@@ -38,8 +38,16 @@ fn key_of(text: &str) -> String {
 fn criteria_text(engine: &EngineChoice, selection: &Selection, logs: Option<bool>) -> String {
     // The patterns are exhaustive, so that the author of a new field decides whether it selects containers.
     let EngineChoice { host, product, cluster } = engine;
-    let ClusterChoice { kubeconfig, context, namespaces, container, node, only_pods: _, max_streams: _ } =
-        cluster;
+    let ClusterChoice {
+        kubeconfig,
+        context,
+        namespaces,
+        container,
+        exclusions,
+        node,
+        only_pods: _,
+        max_streams: _,
+    } = cluster;
     let Selection { all, targets, labels, projects, exclude, is_exact, allow_unmatched_globs: _ } = selection;
 
     let mut criteria = [
@@ -49,9 +57,11 @@ fn criteria_text(engine: &EngineChoice, selection: &Selection, logs: Option<bool
         ("context", texts(context)),
         ("exact", texts(is_exact.then_some(true))),
         ("exclude", texts(exclude)),
+        ("exclude_containers", texts(&exclusions.containers)),
+        ("exclude_namespaces", texts(&exclusions.namespaces)),
         ("host", texts(host)),
         ("kubeconfig", texts(kubeconfig.iter().map(|path| path.display()))),
-        ("labels", texts(labels.iter().map(|LabelFilter { key, value }| json!([key, value])))),
+        ("labels", texts(labels.iter().map(|LabelFilter { key, value, .. }| json!([key, value])))),
         ("logs", texts(logs.filter(|logs| !logs))),
         ("namespaces", texts(namespaces)),
         ("node", texts(node)),
@@ -105,6 +115,7 @@ mod tests {
             namespaces: vec!["n".into(), "m".into()],
             container: Some("s".into()),
             node: Some("o".into()),
+            exclusions: Default::default(),
             only_pods: false,
             max_streams: Some(7),
         };

@@ -413,6 +413,8 @@ fn describe(
             workload,
             pod: pod.name().to_owned(),
             container: server.name.clone(),
+            is_excluded: state.excludes(pod),
+            logs: state.logs_of(pod),
             is_ready: is_ready(pod),
             wait,
             eviction: (pod.status.reason == "Evicted").then(|| pod.status.message.trim().to_owned()),

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use super::error::ClusterError;
 use super::objects::{Controller, Pod, Warning, condition};
 use crate::event::{MINUTE, Nanos, SECOND};
+use crate::platform::discovery::PodExclusions;
 use crate::platform::events::{ContainerAction, ContainerEvent};
 use crate::sorting::SharedSort as _;
 
@@ -66,6 +67,7 @@ pub(super) struct ControllerEntry {
 pub struct ClusterState {
     /// The user's choice of the server's container.
     pub(super) chosen: Option<String>,
+    pub(super) exclusions: PodExclusions,
     pods: HashMap<String, PodEntry>,
     /// The uids of the deleted pods with the times of their deletion, oldest first.
     deleted: VecDeque<(Nanos, String)>,
@@ -88,6 +90,7 @@ impl ClusterState {
         let (pods, deleted, controllers, warnings, failures) = Default::default();
         ClusterState {
             chosen,
+            exclusions: PodExclusions::default(),
             pods,
             deleted,
             controllers,

@@ -24,6 +24,58 @@ pub struct Unmatched {
 }
 
 impl Selection {
+    /// Names the targets, labels and projects that select none of these containers. A target that does not exist is an error of
+    /// [`Selection::resolve`] instead.
+    pub fn describe_unused_names(&self, all: &[Deployment]) -> Option<String> {
+        let choice = self.resolve(all).ok()?;
+        let (excluded, candidates): (Vec<&Deployment>, Vec<_>) =
+            all.iter().partition(|one| choice.excludes(one));
+
+        let mut unused = Vec::new();
+        for (text, target) in self.targets.iter().zip(&choice.targets) {
+            let mut named = all.iter().filter(|one| target.matches(one)).peekable();
+            if named.peek().is_some() && !named.any(|one| choice.matches(one)) {
+                unused.push(format!("'{}'", text.escape_debug()));
+            }
+        }
+        for label in &self.labels {
+            let texts = match candidates.iter().find(|one| label.matches(one)) {
+                None => vec![label.to_text()],
+                Some(found) if found.replica.is_some() => label.unused_values(&candidates),
+                Some(_) => Vec::new(),
+            };
+            unused.extend(texts.iter().map(|text| format!("the label '{}'", text.escape_debug())));
+        }
+        for name in
+            self.projects.iter().filter(|name| !all.iter().any(|one| one.project.as_ref() == Some(name)))
+        {
+            unused.push(format!("the project '{}'", name.escape_debug()));
+        }
+
+        let has_excluded_pods = excluded.iter().any(|one| one.replica.is_some());
+        let note = if has_excluded_pods {
+            "; some pods are excluded, or have the label mcpp.collect=false"
+        } else {
+            ""
+        };
+        (!unused.is_empty()).then(|| format!("nothing is selected by {}{note}", unused.join(" or ")))
+    }
+
+    /// Names the selectors that only exclude, but apply to no pod of a cluster.
+    pub fn describe_unused_exclusions(&self, all: &[Deployment]) -> Option<String> {
+        if all.iter().all(|one| one.replica.is_none()) {
+            return None;
+        }
+
+        let mut unused = Vec::new();
+        for label in self.labels.iter().filter(|label| label.required_keys().next().is_none()) {
+            if all.iter().all(|one| label.matches(one)) {
+                unused.push(format!("the label '{}'", label.to_text().escape_debug()));
+            }
+        }
+        (!unused.is_empty()).then(|| format!("nothing is excluded by {}", unused.join(" or ")))
+    }
+
     /// The parts of the selection that match none of these containers; `None` if every target matches one.
     pub fn unmatched(&self, all: &[Deployment]) -> Option<Unmatched> {
         let choice = self.to_matcher();

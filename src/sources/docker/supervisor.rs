@@ -231,6 +231,7 @@ impl KnownContainer {
     fn set_followed(&mut self, followed: bool, follow: &FollowStatus) {
         if followed && !self.counted {
             follow.deployments.add(1);
+            follow.starts.add(1);
         } else if !followed && self.counted {
             follow.deployments.sub(1);
         }

@@ -27,6 +27,7 @@ use crate::platform::backend::Backend as _;
 use crate::platform::events::{ContainerAction, ContainerEvent};
 use crate::platform::kubernetes::{Cluster, ClusterState, ContainerRun, Pod, PodEntry};
 use crate::platform::recent_events::RecentEvents;
+use crate::platform::replica::PodLogs;
 use crate::platform::select::ResolvedSelection;
 use crate::sorting::{IntoMap as _, SharedSort as _};
 use crate::sources::container_files::pod_origin;
@@ -213,6 +214,7 @@ impl Supervisor {
         for RunPosition { run, .. } in &saved {
             self.pods.entry(run.uid.clone()).or_default().planner.note(&run.container, run.number);
         }
+        self.warn_of_unused_names(state);
         self.apply(state);
         for RunPosition { run, is_done, .. } in saved {
             let (key, uid) = (run.key(), run.uid.clone());
@@ -241,6 +243,20 @@ impl Supervisor {
             .filter_map(|key| lifecycle_container(key))
             .filter(|uid| !self.pods.contains_key(*uid));
         unselected.for_each(|uid| self.shared.lifecycle.iter().for_each(|lifecycle| lifecycle.retire(uid)));
+    }
+
+    fn warn_of_unused_names(&self, state: &ClusterState) {
+        let selection = &self.source.selection;
+        let all = Vec::from_iter(state.changed_after(0).map(|entry| state.to_deployment(entry)));
+        let warnings = match selection.resolve(&all) {
+            Ok(_) => Vec::from_iter(selection.describe_unused_names(&all)),
+            Err(misses) => Vec::from_iter(misses.iter().map(ToString::to_string)),
+        };
+
+        for text in warnings {
+            // Commands turn off this tracing target, because they say it themselves.
+            tracing::warn!(target: "mcpp::sources::docker::unmatched", "{text}");
+        }
     }
 
     async fn read_once(mut self) -> Result<(), SourceError> {
@@ -294,10 +310,10 @@ impl Supervisor {
         let pod = &entry.pod;
         let is_start = self.version == 0;
         let deployment = state.to_deployment(entry);
-        let chosen = self.source.engine.cluster.container.clone();
+
         let is_selected = self.selection.matches(&deployment)
             && self.own_pod.as_deref() != Some(pod.name())
-            && chosen.as_ref().is_none_or(|name| pod.has_container(name))
+            && state.logs_of(pod) != PodLogs::NotChosen
             && !(is_start && entry.is_deleted);
         if !is_selected {
             return self.deselect(state, pod);
@@ -324,7 +340,7 @@ impl Supervisor {
         // A pod that is selected later has a past as well.
         let is_old = is_start || !was_selected && entry.first_version <= self.version;
         let runs = pod.runs().take(if self.source.logs { usize::MAX } else { 0 });
-        for run in runs.filter(|run| chosen.as_ref().is_none_or(|name| *name == run.container)) {
+        for run in runs.filter(|run| state.reads(&run.container)) {
             self.open_run(state, pod, &run, is_old);
         }
         self.retire(state, pod.uid());
@@ -420,6 +436,7 @@ impl Supervisor {
         let known = self.pods.entry(uid.clone()).or_default();
         known.runs.insert(key.clone(), true);
 
+        self.shared.sender.progress().follow.starts.add(1);
         let is_selected = known.is_selected.subscribe();
         let reader = RunReader::open(self.shared.clone(), name, origin, since, expectation, is_selected);
         self.readers.spawn(async move { (uid, key, reader.run().await) });

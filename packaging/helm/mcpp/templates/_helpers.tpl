@@ -30,6 +30,19 @@ labels: {{- include "mcpp.selector" . | nindent 2 }}
 {{ list (and .Values.kafka.brokers .Values.aggregator.replicas "aggregator") (and .Values.monitor.enabled "monitor") | compact | toJson }}
 {{- end }}
 
+{{/* The names of this release's workloads whose logs no value asks for, as JSON. */}}
+{{- define "mcpp.unreadParts" -}}
+{{- $names := list }}
+{{- $selectsChart := eq "mcpp" (get (.Values.select.labels | default dict) "app.kubernetes.io/name" | toString) }}
+{{- range $part := list "agent" "aggregator" "monitor" }}
+  {{- $labels := include "mcpp.mergeStrings" (list $.Values.podLabels (get $.Values $part).podLabels) | fromJson }}
+  {{- if not (or $.Values.select.ownPods $selectsChart (eq "true" (get $labels "mcpp.collect"))) }}
+    {{- $names = include "mcpp.name" (dict "root" $ "part" $part) | append $names }}
+  {{- end }}
+{{- end }}
+{{- toJson $names }}
+{{- end }}
+
 {{/* The stages after `extract` for a line from a pod's log. Records from the topic have passed them. */}}
 {{- define "mcpp.stages" -}}
 - redact: {}
@@ -233,11 +246,15 @@ spec:
     - { name: pipeline, configMap: { name: {{ include "mcpp.name" . }} } }
     {{- if $isAgent }}
     - { name: logs, hostPath: { path: /var/log/pods, type: Directory } }
+    {{- if $own.dataVolume }}
+    - {{ merge (dict "name" "data") $own.dataVolume | toJson }}
+    {{- else }}
     # Positions, spool and dead letters outlive the pod.
     - name: data
       hostPath:
         path: {{ $own.dataDir | default (printf "/var/lib/mcpp-%s-%s" .root.Release.Namespace .root.Release.Name) | quote }}
         type: DirectoryOrCreate
+    {{- end }}
     {{- else if not $own.storage }}
     - { name: data, emptyDir: {} }
     {{- else if include "mcpp.separateClaim" . }}

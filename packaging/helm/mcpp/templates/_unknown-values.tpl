@@ -4,9 +4,9 @@
 {{- $pod := print $shared ", serviceAccount, nodeSelector, tolerations, affinity, priorityClassName, podSecurityContext, securityContext, initContainers, extraContainers, dnsConfig, hostAliases, resources" -}}
 "": [image, clusterName, secret, select, stages, sinks, kafka, agent, aggregator, monitor, global, enabled, {{ $shared }}]
 image.: [repository, tag, pullPolicy, pullSecrets]
-select.: [serversOnly, namespaces, labels]
+select.: [serversOnly, namespaces, labels, excludeNamespaces, excludeContainers, ownPods]
 kafka.: [brokers, topic, settings, readAs]
-agent.: [enabled, priority, dataDir, {{ $pod }}]
+agent.: [enabled, priority, dataDir, dataVolume, {{ $pod }}]
 aggregator.: [replicas, storage, storageClass, topologySpreadConstraints, {{ $pod }}]
 monitor.: [enabled, alerts, watchForwarders, storage, storageClass, {{ $pod }}]
 {{- range list "agent" "aggregator" "monitor" }}

@@ -5,7 +5,17 @@ sources:
   pods:
     container_files:
       paths: ["/var/log/pods/*/*/*.log"]
-      exclude: ["/var/log/pods/{{ .Release.Namespace }}_{{ include "mcpp.name" (dict "root" . "part" "agent") }}-*/mcpp/*"]
+      exclude:
+        {{- $agent := include "mcpp.name" (dict "root" . "part" "agent") }}
+        {{- range prepend (include "mcpp.unreadParts" . | fromJsonArray) $agent | uniq }}
+        - /var/log/pods/{{ $.Release.Namespace }}_{{ . }}-*/mcpp/*
+        {{- end }}
+        {{- range .Values.select.excludeNamespaces }}
+        - {{ printf "/var/log/pods/%v_*_*/*/*" . | quote }}
+        {{- end }}
+        {{- range .Values.select.excludeContainers }}
+        - {{ printf "/var/log/pods/*/%v/*" . | quote }}
+        {{- end }}
       namespaces: {{ toJson .Values.select.namespaces }}
       labels: {{ toJson .Values.select.labels }}
       kubernetes: { servers_only: {{ .Values.select.serversOnly }} }

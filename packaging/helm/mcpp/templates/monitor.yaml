@@ -20,6 +20,13 @@ sources:
       all: {{ or .Values.select.serversOnly (empty .Values.select.labels) }}
       namespaces: {{ toJson .Values.select.namespaces }}
       labels: {{ toJson .Values.select.labels }}
+      exclude: [ {{- range include "mcpp.unreadParts" . | fromJsonArray }} "{{ $.Release.Namespace }}/{{ . }}",{{ end }} ]
+      {{- with .Values.select.excludeNamespaces }}
+      exclude_namespaces: {{ toJson . }}
+      {{- end }}
+      {{- with .Values.select.excludeContainers }}
+      exclude_containers: {{ toJson . }}
+      {{- end }}
       logs: {{ empty .Values.kafka.brokers }}
       events: true
       since: 7d
