@@ -20,7 +20,8 @@ pub struct DeliverySettings {
     pub events: Option<usize>,
     /// Maximum request size before compression. A larger event is sent in a request of its own.
     pub bytes: Option<Size>,
-    /// How long to wait for more events before sending a request that is not full.
+    /// How long to wait for more events before sending a request that is not full. With a spool, only `s3` waits longer than
+    /// a few seconds.
     pub linger: Option<Interval>,
     /// Maximum number of concurrent requests. With `1`, events for one destination (tenant, address, index, topic)
     /// arrive in the order they were read.
@@ -108,6 +109,9 @@ pub struct DeliveryOptions {
     pub evicts_groups: bool,
 }
 
+/// The longest that lingering delays a spill, and so the answers to a source's clients.
+const MAX_UNSPOOLED_LINGER: Duration = Duration::from_secs(5);
+
 impl Default for DeliveryOptions {
     fn default() -> Self {
         DeliveryOptions {
@@ -139,6 +143,10 @@ impl DeliveryOptions {
         }
         if let Some(linger) = settings.linger {
             self.linger = linger.0;
+            // Spilling ends the wait for more events, so an event that only lingers must not count as late.
+            if !self.fills_requests {
+                self.spill_after += linger.0.min(MAX_UNSPOOLED_LINGER);
+            }
         }
         if let Some(in_flight) = settings.in_flight {
             self.in_flight = in_flight.max(1);

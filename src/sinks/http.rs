@@ -29,10 +29,12 @@ use crate::text::ndjson;
 use crate::text::template::Template;
 
 mod body;
+mod discards;
 mod splunk;
 mod target;
 
 use body::{BodyTemplate, RequestEnvelope};
+use discards::Discards;
 use target::{TargetValues, UrlTemplate, write_group};
 
 /// How long a request may get 409 responses before the conflict counts as permanent.
@@ -91,6 +93,9 @@ pub struct HttpSettings {
     /// Request body compression.
     #[serde(default)]
     pub compression: Compression,
+    /// The events that the destination discards or truncates although it reports success: `{ older_than: 18h, larger_than: 1MB }`.
+    /// They are sent, but become dead letters.
+    pub discards: Option<Discards>,
     /// How to connect.
     #[serde(flatten)]
     pub connection: ConnectionSettings,
@@ -142,6 +147,7 @@ pub struct HttpSink {
     format: BodyFormat,
     body: Option<BodyTemplate>,
     envelope: Option<RequestEnvelope>,
+    discards: Option<Discards>,
     compression: Compression,
     /// The URL, if it references no fields.
     url: Option<Url>,
@@ -213,6 +219,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         }),
         body,
         envelope,
+        discards: settings.discards,
         compression: settings.compression,
         display_url,
         url,
@@ -417,7 +424,18 @@ impl HttpSink {
         {
             return Ok(SinkResponse::Stopped { stored });
         }
-        result.map(|()| SinkResponse::AllStored)
+        match result {
+            Ok(()) => Ok(self
+                .discards
+                .as_ref()
+                .map_or(SinkResponse::AllStored, |limits| limits.judge(request, now))),
+            Err(RequestError::Rejected { reason, .. })
+                if let Some(remedy) = splunk::remedy_for_token(&reply) =>
+            {
+                Err(RequestError::Denied { reason: format!("{reason}; {remedy}") })
+            }
+            Err(error) => Err(error),
+        }
     }
 }
 

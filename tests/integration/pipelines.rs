@@ -12,11 +12,14 @@ use crate::harness::search::{both, opensearch};
 use crate::harness::services::{Container, Engine, deployment_name, docker, unique};
 use crate::harness::{ProcessOutput, export, mcpp, test_dir, wait_for, wait_until, write_file};
 
-/// The pipeline files that the tests below, and `pod_lives.rs`, cover.
+/// The pipeline files that the tests below, `log_services.rs` and `pod_lives.rs` cover.
 const COVERED: &[&str] = &[
     "access-log",
     "audit",
+    "clickhouse",
+    "cloudwatch",
     "container-files",
+    "datadog",
     "elasticsearch",
     "errors-and-archive",
     "host",
@@ -37,12 +40,14 @@ const COVERED: &[&str] = &[
     "redact",
     "s3",
     "sidecar",
+    "splunk",
     "tail-all-errors",
     "tail-all-errors-docker",
     "team-indices",
     "team-metrics",
     "tool-metrics",
     "tool-windows",
+    "victorialogs",
     "web",
     "webhook",
 ];

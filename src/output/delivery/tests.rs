@@ -1457,3 +1457,17 @@ fn either_group_is_delivered_when_an_outage_ends_only_for_it() {
         assert_eq!(count_in_group(&remote.stored(), working), 5);
     }
 }
+
+#[test]
+fn a_spool_does_not_cut_the_linger_time_short() {
+    let dir = tempfile::tempdir().unwrap();
+    let storage = storage_with(Some(Spool::open(dir.path(), SpoolSettings::default()).unwrap()));
+    let options =
+        DeliveryOptions::default().with_settings(&serde_json::from_str(r#"{ "linger": "2s" }"#).unwrap());
+    let remote = ScriptedSink::new(|_, _| Ok(SinkResponse::AllStored));
+    let batches = Vec::from_iter((0..100).map(|number| vec![number.to_string()]));
+
+    let timing = Timing { pause: Duration::from_millis(100), import: true, ..Timing::default() };
+    deliver_timed(&remote, &options, storage, &batches, timing, |_| Ok(()), || Ok(())).assert_accounted(100);
+    assert_eq!(remote.attempts.load(Ordering::SeqCst), 5);
+}

@@ -10,14 +10,21 @@ use crate::output::network_sink::Request;
 
 const INVALID_DATA_FORMAT: u32 = 6;
 const INCORRECT_INDEX: u32 = 7;
+const CHANNEL_MISSING: u32 = 10;
+const INVALID_CHANNEL: u32 = 11;
 const EVENT_MISSING: u32 = 12;
 const EVENT_BLANK: u32 = 13;
 const INVALID_INDEXED_FIELDS: u32 = 15;
+const INVALID_TOKEN: u32 = 21;
+const TOKEN_DISABLED: u32 = 22;
 
 #[derive(serde::Deserialize)]
 #[serde(rename_all = "kebab-case")]
 struct CollectorError {
     code: u32,
+    #[serde(default)]
+    text: String,
+    #[serde(default)]
     invalid_event_number: usize,
 }
 
@@ -34,14 +41,28 @@ pub(super) fn stored_events(reply: &HttpResponse, request: &Request) -> Option<u
     }
 
     let error: CollectorError = serde_json::from_slice(&reply.body).ok()?;
-    let is_splunk = reply.headers.get(SERVER).is_some_and(|name| name.as_bytes().starts_with(b"Splunkd"));
     let stored = match error.code {
         INVALID_DATA_FORMAT | EVENT_MISSING | EVENT_BLANK => error.invalid_event_number,
         INCORRECT_INDEX => error.invalid_event_number.checked_sub(1)?,
         // The OpenTelemetry Collector's receiver gives a number for this code too, but stores nothing.
-        INVALID_INDEXED_FIELDS if is_splunk => error.invalid_event_number,
+        INVALID_INDEXED_FIELDS if is_splunk(reply) => error.invalid_event_number,
         _ => return None,
     };
 
     (1..request.len()).contains(&stored).then_some(stored)
+}
+
+/// The remedy, if a rejection is about the token, and so would make a dead letter of every event.
+pub(super) fn remedy_for_token(reply: &HttpResponse) -> Option<&'static str> {
+    let error: CollectorError = serde_json::from_slice(&reply.body).ok()?;
+    match error.code {
+        _ if !is_splunk(reply) && !error.text.to_lowercase().contains("data channel") => None,
+        CHANNEL_MISSING | INVALID_CHANNEL => Some("turn off the token's indexer acknowledgment"),
+        INVALID_TOKEN | TOKEN_DISABLED => Some("check the token"),
+        _ => None,
+    }
+}
+
+fn is_splunk(reply: &HttpResponse) -> bool {
+    reply.headers.get(SERVER).is_some_and(|name| name.as_bytes().starts_with(b"Splunkd"))
 }
