@@ -79,6 +79,14 @@ pub(crate) fn stream_schema(source: &str) -> Schema {
     schema
 }
 
+/// The schema of lines that arrive with a time and further fields.
+pub(crate) fn relayed_schema(source: &str) -> Schema {
+    let mut schema = text_schema(source);
+    schema.set_known(Field::ENGINE_TIME, Presence::Always, source);
+    (schema.open, schema.without_files) = (true, true);
+    schema
+}
+
 /// Run options passed to every source.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RunMode {
@@ -140,6 +148,11 @@ pub trait Source: Any + Send {
 
     /// Whether the source acknowledges data to its clients, which resend anything unacknowledged.
     fn acknowledges(&self) -> bool {
+        false
+    }
+
+    /// Whether its events have fields that are not in their lines, so that no search of the lines can rule one out.
+    fn has_envelopes(&self) -> bool {
         false
     }
 

@@ -1,15 +1,18 @@
 //! Source kinds, named as in the pipeline file. Their shared contract and code are in [`crate::input`].
 
+pub mod beats;
 pub mod container_files;
 pub mod docker;
 pub mod file;
 pub mod forward;
 pub mod http;
+pub mod journald;
 #[cfg(feature = "kafka")]
 pub mod kafka;
 pub mod kubernetes;
 pub mod otlp;
 pub mod stdin;
+pub mod syslog;
 
 use crate::input::SourceKind;
 
@@ -25,6 +28,9 @@ pub const KINDS: &[SourceKind] = &[
     http::KIND,
     otlp::KIND,
     forward::KIND,
+    syslog::KIND,
+    beats::KIND,
+    journald::KIND,
 ];
 
 /// Kinds that this binary was built without.

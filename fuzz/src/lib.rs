@@ -9,6 +9,7 @@ pub mod expressions;
 mod fixtures;
 pub mod parse_extract;
 pub mod relay_scanner;
+pub mod source_protocols;
 pub mod spool_segments;
 
 /// Creates the directory `$MCPP_SEEDS` with a file for each seed, unless it exists.
@@ -34,5 +35,5 @@ mod tests {
         )*};
     }
 
-    seeds_pass!(decoders, expressions, parse_extract, relay_scanner, spool_segments);
+    seeds_pass!(decoders, expressions, parse_extract, relay_scanner, source_protocols, spool_segments);
 }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use super::field::aliases_of;
 use super::json::{self, JsonType};
-use super::{Batch, Cell, Field, RecordField, Row, RowFlags, SharedOrigin, Value, escape};
+use super::{Batch, Cell, Field, OutputStream, RecordField, Row, RowFlags, SharedOrigin, Value, escape};
 
 /// The envelope of a line that continues the record before it.
 pub const CONTINUATION: &str = "{}";
@@ -19,6 +19,9 @@ pub const CONTINUATION: &str = "{}";
 /// The envelope of a further line of a row that has no level, which the multiline rules may give a record of its own. Its
 /// member is null, and so no field.
 pub const FURTHER_LINE: &str = r#"{"@further":null}"#;
+
+/// The label with the machine or file that a relayed line is from. Lines of different senders are never joined.
+pub const SENDER_LABEL: &str = "mcpp.sender";
 
 /// The member of an envelope with the renamed members of an export's record.
 pub const EXPORT_MEMBERS: &str = "@export";
@@ -67,6 +70,17 @@ pub fn text_members(envelope: &str) -> Vec<&str> {
         all.extend(envelope.get(member.key.0..member.value.1).filter(|_| is_name));
     });
     all
+}
+
+impl OutputStream {
+    /// The stream that a container engine means by a syslog severity.
+    pub fn of_severity(severity: Option<u8>) -> OutputStream {
+        match severity {
+            Some(6) => OutputStream::Stdout,
+            Some(3) => OutputStream::Stderr,
+            _ => OutputStream::None,
+        }
+    }
 }
 
 impl Batch {

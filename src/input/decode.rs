@@ -17,7 +17,7 @@ pub mod docker_stream;
 pub mod json_file;
 mod lifecycle;
 mod lines;
-mod partial_lines;
+pub(crate) mod partial_lines;
 mod prefix;
 mod since;
 mod stream_positions;

@@ -6,7 +6,8 @@
 //!   have a limit and a matching [`Refusal`].
 //! * Requests from one client keep their order. The end of a request ends its last record.
 //!
-//! [`server`] reads and answers requests, and [`intake`] sends their lines to the lanes.
+//! [`server`] reads and answers requests, and [`intake`] sends their lines to the lanes. The protocols that run directly on
+//! TCP have the [`stream_server`].
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -26,20 +27,25 @@ use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, PartitionId, Schema};
 use crate::net::http_server::ServerResponse;
 
+mod connection;
 mod encoding;
 mod intake;
 mod listener;
 mod rate_limit;
 mod refusal;
+pub(crate) mod relayed_lines;
 mod server;
+mod stream_server;
 
 pub use crate::config::server_tls::ServerTlsSettings;
+pub(crate) use connection::{Connection, DRAIN_TIME, Framing, KEEPALIVE_INTERVAL, SMALL_MESSAGE, Shared};
 pub use encoding::ContentEncoding;
 pub use intake::Intake;
 pub use listener::Listener;
 use rate_limit::RateLimit;
 pub use refusal::Refusal;
 pub use server::is_same_secret;
+pub(crate) use stream_server::{StreamProtocol, StreamServer};
 
 /// Number of bodies that are decompressed and converted at once. Their output is not yet charged to the body budget.
 const MAX_CONVERSIONS: usize = 3;

@@ -198,7 +198,7 @@ pub fn string(s: &[u8], at: usize) -> Option<usize> {
 }
 
 /// The end offset of a string whose content continues at `from`.
-fn rest_of_string(s: &[u8], mut from: usize) -> Option<usize> {
+pub(super) fn rest_of_string(s: &[u8], mut from: usize) -> Option<usize> {
     loop {
         let rest = s.get(from..)?;
         // JSON inside a string has an escape every few bytes.

@@ -28,16 +28,16 @@ pub fn closing_quote<S: Simd>(simd: S, text: &[u8], start: usize) -> Option<usiz
         }
         at += S::u8s::LEN;
     }
-    closing_quote_from(text, start, at)
+    closing_quote_from(text, at)
 }
 
 /// Continues the search at `from`, which follows printable ASCII without escapes.
 #[inline(never)]
-fn closing_quote_from(text: &[u8], start: usize, from: usize) -> Option<usize> {
+fn closing_quote_from(text: &[u8], from: usize) -> Option<usize> {
     let (end, is_ascii) = match dispatch!(Level::new(), simd => scan_escapes(simd, text, from)) {
         Ok(found) => found,
         // The string is invalid, or ends in the last bytes of the text.
-        Err(_) => (json::string(text, start - 1)? - 1, false),
+        Err(at) => (json::rest_of_string(text, at)? - 1, false),
     };
     (is_ascii || std::str::from_utf8(&text[from..end]).is_ok()).then_some(end)
 }

@@ -55,6 +55,10 @@ impl Level {
         Level::parse(&word[..word.iter().position(|b| matches!(b, b'+' | b'-'))?])
     }
 
+    /// The keywords of syslog's severities, by their numbers.
+    pub const SYSLOG_NAMES: [&str; 8] =
+        ["emerg", "alert", "crit", "err", "warning", "notice", "info", "debug"];
+
     /// The level of a syslog severity, 0 (emergency) to 7 (debug). RFC 5424, 6.2.1; GELF uses the same.
     pub fn from_syslog(severity: u8) -> Option<Level> {
         Some(match severity {

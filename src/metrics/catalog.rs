@@ -260,6 +260,11 @@ pub const INTERNAL: &[MetricInfo] = &[
         .alert("increasing: logs rotate faster than they are read, or mcpp was down for too long"),
     counter("mcpp_source_gap_bytes_total", &[], "Bytes known to be lost in gaps."),
     counter(
+        "mcpp_source_dropped_datagrams_total",
+        &[],
+        "Syslog messages that the kernel dropped before mcpp read them.",
+    ),
+    counter(
         "mcpp_source_rotations_total",
         &[],
         "Log files that were renamed and drained before their successor.",
@@ -276,12 +281,12 @@ pub const INTERNAL: &[MetricInfo] = &[
     counter(
         "mcpp_source_http_requests_total",
         &[],
-        "Requests received by `http` and `otlp` sources, and messages received by `forward` sources.",
+        "Requests received by `http` and `otlp` sources, and messages received by `forward`, `syslog` and `beats` sources.",
     ),
     counter(
         "mcpp_source_http_events_total",
         &[],
-        "Events in requests accepted with status 200, and in the messages of `forward` sources.",
+        "Events in requests accepted with status 200, and in the messages of `forward`, `syslog` and `beats` sources.",
     ),
     counter(
         "mcpp_source_http_not_json_total",

@@ -95,6 +95,10 @@ const READERS: &[(&MetricInfo, CounterReader)] = &[
         CounterReader::Total(|progress| progress.read.confirmed_gaps.get()),
     ),
     (lookup("mcpp_source_gap_bytes_total"), CounterReader::Total(|progress| progress.read.gap_bytes.get())),
+    (
+        lookup("mcpp_source_dropped_datagrams_total"),
+        CounterReader::Total(|progress| progress.read.dropped_datagrams.get()),
+    ),
     (lookup("mcpp_source_rotations_total"), CounterReader::Total(|progress| progress.read.rotations.get())),
     (lookup("mcpp_source_failed_files_total"), CounterReader::Total(|progress| progress.read.failed.get())),
     (

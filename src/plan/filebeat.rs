@@ -19,6 +19,7 @@ mod processors;
 mod routes;
 mod setting;
 mod stage_list;
+mod system_inputs;
 mod tree;
 mod variables;
 

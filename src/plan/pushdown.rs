@@ -36,8 +36,8 @@ pub struct PushdownPlan {
 pub(super) fn decide(plan: &mut Plan, inputs: &[StageInputs]) -> PushdownPlan {
     let mut decision = PushdownPlan::default();
     let Some((main, branches)) = inputs.split_first() else { return decision };
-    if plan.sources.iter().any(|source| source.kind == crate::sources::forward::KIND.name) {
-        decision.reasons.push("the source `forward` has fields that are not in its lines".to_owned());
+    if let Some(planned) = plan.sources.iter().find(|planned| planned.source.has_envelopes()) {
+        decision.reasons.push(format!("the source `{}` has fields that are not in its lines", planned.kind));
         return decision;
     }
     for at in 0..plan.stages.len() {

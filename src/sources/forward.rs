@@ -4,36 +4,25 @@
 //! * Other messages are never refused for lack of room, because their sender would not repeat them. It waits instead.
 //! * Lines with one tag from one address keep their order.
 //!
-//! [`connection`] serves one client, [`handshake`] checks its key, and [`message`] converts what [`msgpack`] reads to the
-//! lines of [`decoder`].
+//! [`protocol`] serves one client, [`handshake`] checks its key, and [`message`] converts what [`msgpack`] reads to lines.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use schemars::JsonSchema;
 use serde::Deserialize;
-use tokio::net::TcpListener;
-use tokio::task::JoinSet;
 
 use crate::config::renewal::Renewable;
 use crate::config::units::{Interval, Size};
 use crate::config::{Diags, Settings};
-use crate::event::{BoxFuture, Field, Identity, PartitionId, Presence, Schema};
 use crate::input::path_patterns::{longest, validate_line_limit};
-use crate::input::receiver::{Intake, Listener, ServerTlsSettings};
-use crate::input::{
-    DynDecoder, RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, text_schema,
-};
-use crate::net::http_server::{ACCEPT_RETRY_DELAY, connection_limit, stopped};
+use crate::input::receiver::{Listener, ServerTlsSettings, StreamServer};
+use crate::input::{Source, SourceKind};
 
-mod connection;
-mod decoder;
 mod handshake;
 mod members;
 mod message;
 mod msgpack;
-
-use connection::{ConnectionSettings, Server};
+mod protocol;
 
 /// Entry in the list of source kinds.
 pub const KIND: SourceKind = SourceKind {
@@ -74,7 +63,8 @@ pub const KIND: SourceKind = SourceKind {
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ForwardSettings {
-    /// Address and port to listen on, such as `127.0.0.1:24224` or `[::]:24224`.
+    /// Address and port to listen on, such as `[::]:24224` for every interface.
+    #[serde(default = "listen")]
     pub listen: String,
     /// Key that authenticates clients. Docker's driver does not support it. Prefer `${file:/run/secrets/key}` to a
     /// literal value.
@@ -92,11 +82,9 @@ pub struct ForwardSettings {
     pub longest_line: Size,
 }
 
-/// Tags are hashed over this many partitions, so that several lanes can serve one source.
-const PARTITIONS: usize = 8;
-
-/// Docker has one connection per container.
-const MAX_CONNECTIONS: usize = 4096;
+fn listen() -> String {
+    "127.0.0.1:24224".to_owned()
+}
 
 /// Fluentd's chunks in memory have up to 8 MiB, and Fluent Bit's about 2.
 fn max_body() -> Size {
@@ -114,87 +102,9 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
         diags.error(given.range_at(&["shared_key"]), "the key must not be empty", "empty", None);
         return None;
     }
-    let settings = ConnectionSettings {
-        tls: listener.tls.clone(),
-        shared_key: Renewable::secret(given, "shared_key"),
-        max_body: listener.max_body,
-        max_line_bytes: max_line_bytes?,
-        timeout: timeout.0,
-    };
-    Some(Box::new(Forward { listener, settings }))
-}
-
-/// The `forward` source.
-struct Forward {
-    listener: Listener,
-    settings: ConnectionSettings,
-}
-
-impl Source for Forward {
-    fn schema(&self) -> Schema {
-        let mut schema = text_schema(KIND.name);
-        schema.set_known(Field::ENGINE_TIME, Presence::Always, KIND.name);
-        (schema.open, schema.without_files) = (true, true);
-        schema
-    }
-
-    fn acknowledges(&self) -> bool {
-        true
-    }
-
-    fn resumes(&self) -> bool {
-        false
-    }
-
-    fn run(
-        self: Box<Self>,
-        sender: SourceSender,
-        mode: RunMode,
-        shutdown: Shutdown,
-    ) -> BoxFuture<'static, Result<(), SourceError>> {
-        Box::pin(async move {
-            let Some(listener) = self.listener.bind(KIND.name, &sender, mode).await? else { return Ok(()) };
-            let name = format!("forward {}", self.listener.name);
-            let describe = move |slot| -> (_, Arc<dyn DynDecoder>) {
-                let (key, name) = (format!("forward/{slot}"), name.clone());
-                let partition =
-                    PartitionId { key, name, path: None, identity: Identity::Stream, origin: Arc::default() };
-                (partition, Arc::new(decoder::ForwardDecoder))
-            };
-            let server =
-                Arc::new(Server::new(self.settings, Intake::new(sender, PARTITIONS, Box::new(describe))));
-            server.intake.flush_during(accept(listener, &server, shutdown)).await;
-            Ok(())
-        })
-    }
-}
-
-/// Serves until shutdown, and then until every connection has passed on the messages that it has received.
-async fn accept(listener: TcpListener, server: &Arc<Server>, mut shutdown: Shutdown) {
-    let (mut connections, limit) = (JoinSet::new(), connection_limit(MAX_CONNECTIONS));
-    loop {
-        let accepted = tokio::select! {
-            biased;
-            Some(_) = connections.join_next() => continue,
-            // A client that has connected may have sent its lines already.
-            accepted = listener.accept(), if connections.len() < limit => accepted,
-            () = stopped(&mut shutdown) => break,
-        };
-        match accepted {
-            Ok((stream, peer)) => {
-                drop(connections.spawn(server.clone().serve(stream, peer, shutdown.clone())))
-            }
-            Err(error) => {
-                tracing::warn!("cannot accept a connection: {error}");
-                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
-            }
-        }
-        if *shutdown.borrow() {
-            break;
-        }
-    }
-    drop(listener);
-    while connections.join_next().await.is_some() {}
+    let shared_key = Renewable::secret(given, "shared_key");
+    let protocol = Box::new(protocol::Forward { shared_key, max_line_bytes: max_line_bytes? });
+    Some(Box::new(StreamServer { kind: KIND.name, listener, timeout: timeout.0, protocol }))
 }
 
 #[cfg(test)]

@@ -55,6 +55,8 @@ pub enum LossCause {
     Gaps,
     /// Gaps that may have had no records.
     SuspectedGaps,
+    /// Messages that the kernel has dropped. Each second with any is also a gap.
+    DroppedDatagrams,
     /// Files and container logs that could not be read completely.
     UnreadableLogs,
     /// Events that the named sink has made dead letters.
@@ -78,6 +80,7 @@ impl fmt::Display for Loss {
         match &self.cause {
             LossCause::Gaps => write!(f, "gaps with records that were deleted unread: {count}"),
             LossCause::SuspectedGaps => write!(f, "{SUSPECTED_GAPS}: {count}"),
+            LossCause::DroppedDatagrams => write!(f, "datagrams that the kernel dropped: {count}"),
             LossCause::UnreadableLogs => write!(f, "logs that could not be read completely: {count}"),
             LossCause::DeadLetters(sink) => write!(f, "dead letters of sink {sink}: {count}"),
             LossCause::CorruptSpool(sink) => {
@@ -176,6 +179,7 @@ impl Progress {
         account.has_lost_position = self.read.has_gap(GapCause::LostPosition);
         let (confirmed, suspected) = self.read.count_gaps();
         account.add_loss(LossCause::Gaps, confirmed);
+        account.add_loss(LossCause::DroppedDatagrams, self.read.dropped_datagrams.get());
         account.add_loss(LossCause::SuspectedGaps, suspected);
         account.add_loss(
             LossCause::UnreadableLogs,

@@ -21,12 +21,14 @@ pub enum GapCause {
     LostPosition,
     /// A broker deleted unread records.
     Retention,
+    /// A socket's messages were dropped, because its buffer was full or mcpp stopped.
+    Overflow,
 }
 
 impl GapCause {
     /// Whether records are known to be missing.
     pub fn is_confirmed(self) -> bool {
-        matches!(self, GapCause::Rotation | GapCause::Retention)
+        matches!(self, GapCause::Rotation | GapCause::Retention | GapCause::Overflow)
     }
 }
 
@@ -57,6 +59,8 @@ pub struct ReadCounters {
     pub confirmed_gaps: Counter,
     /// Bytes that are known to be lost in gaps.
     pub gap_bytes: Counter,
+    /// The datagrams in the gaps of [`GapCause::Overflow`].
+    pub dropped_datagrams: Counter,
     /// Lines truncated by the reader at the maximum record size.
     pub truncated_lines: Counter,
     /// The number and the log of the latest gap of each cause.

@@ -197,11 +197,17 @@ fn run_row(row: Row, new_rig: NewRig) {
 }
 
 /// The kinds that listen. For them, an absent other side is an address that another program has.
-const LISTENERS: [(&str, &str); 4] =
-    [("source", "http"), ("source", "otlp"), ("source", "forward"), ("sink", "prometheus")];
+const LISTENERS: [(&str, &str); 6] = [
+    ("source", "http"),
+    ("source", "otlp"),
+    ("source", "forward"),
+    ("source", "syslog"),
+    ("source", "beats"),
+    ("sink", "prometheus"),
+];
 
 #[test]
-#[ignore = "needs docker, beats"]
+#[ignore = "needs docker, beats, journal"]
 fn every_break_of_every_kind_is_shown_and_ends_with_its_repair() {
     let sources = mcpp::sources::KINDS.iter().map(|kind| ("source", kind.name, sources::breaks(kind.name)));
     let sinks = mcpp::sinks::KINDS.iter().map(|kind| ("sink", kind.name, sinks::breaks(kind.name)));
@@ -268,6 +274,7 @@ fn a_source_without_input_is_ready() {
     let sources = json!({
         "a": { "stdin": {} }, "b": { "file": missing }, "c": { "container_files": missing },
         "d": { "http": listen() }, "e": { "otlp": listen() }, "f": { "forward": listen() },
+        "g": { "syslog": listen() }, "h": { "beats": listen() },
     });
     write_file(
         dir.path(),

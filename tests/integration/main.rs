@@ -8,6 +8,7 @@ mod aggregate;
 mod alerts;
 mod analyze;
 mod backup;
+mod beats_source;
 mod bundle;
 mod collector;
 mod commands;
@@ -56,6 +57,7 @@ mod ineffective_settings;
 mod input;
 mod inputs;
 mod interruptions;
+mod journald_source;
 #[cfg(feature = "kafka")]
 mod kafka;
 #[cfg(feature = "kafka")]
@@ -64,6 +66,7 @@ mod kill;
 #[cfg(feature = "kubernetes")]
 mod kubernetes;
 mod level_scales;
+mod log_services;
 mod logs;
 mod logstash;
 mod loki;
@@ -113,6 +116,7 @@ mod start_now;
 mod status;
 mod step_watch;
 mod stop;
+mod syslog_source;
 mod tap;
 mod terminal;
 mod tls;

@@ -193,6 +193,9 @@ fn gap(cause: GapCause, time: Nanos, log: &str) -> Violation {
             "gap",
             "Lines were rotated away before they were read; keep more or larger files.",
         ),
+        GapCause::Overflow => {
+            (Severity::Lost, "overflow", "Datagrams were dropped before they were read; send over TCP.")
+        }
         GapCause::Retention => (
             Severity::Lost,
             "retention",

@@ -19,7 +19,7 @@ const FLUSH_TIMEOUT: Nanos = SECOND;
 
 /// The unfinished records of a partition, one per stream.
 #[derive(Clone, Debug, Default)]
-pub(super) struct PartialLines {
+pub(crate) struct PartialLines {
     buffered: [Option<PartialLine>; 3],
 }
 
@@ -38,29 +38,37 @@ struct PartialLine {
 }
 
 /// One record of the source, a whole line or a part.
-pub(super) struct SourceRecord<'a> {
-    pub(super) bytes: &'a [u8],
+pub(crate) struct SourceRecord<'a> {
+    pub(crate) bytes: &'a [u8],
     /// Location of `bytes` in the batch.
-    pub(super) span: Span,
-    pub(super) time: Nanos,
-    pub(super) stream: OutputStream,
-    pub(super) seq: u64,
-    pub(super) position: u64,
-    pub(super) offset: FileOffset,
+    pub(crate) span: Span,
+    pub(crate) time: Nanos,
+    pub(crate) stream: OutputStream,
+    pub(crate) seq: u64,
+    pub(crate) position: u64,
+    pub(crate) offset: FileOffset,
     /// The line continues in the next record.
-    pub(super) partial: bool,
+    pub(crate) partial: bool,
+}
+
+impl SourceRecord<'_> {
+    /// Its row, as a whole line.
+    #[inline(always)]
+    pub(crate) fn to_row(&self) -> Row {
+        Row { offset: self.offset, ..super::row(self.span, self.time, self.stream, self.seq, self.position) }
+    }
 }
 
 impl PartialLines {
     /// Whether nothing is buffered for this stream.
     #[inline]
-    pub(super) fn is_idle(&self, stream: OutputStream) -> bool {
+    pub(crate) fn is_idle(&self, stream: OutputStream) -> bool {
         self.buffered[stream as usize].is_none()
     }
 
     /// Adds a record as a row, or buffers it. `joins` receives the time of the buffered line and decides whether the
     /// record continues it.
-    pub(super) fn push(
+    pub(crate) fn push(
         &mut self,
         batch: &mut Batch,
         part: &SourceRecord<'_>,
@@ -85,13 +93,10 @@ impl PartialLines {
             *slot = Some(PartialLine::new(part, batch.seeds[0]));
             return;
         }
-        batch.rows.push(Row {
-            offset: part.offset,
-            ..super::row(part.span, part.time, part.stream, part.seq, part.position)
-        });
+        batch.rows.push(part.to_row());
     }
 
-    pub(super) fn flush(&mut self, batch: &mut Batch, now: Nanos, reason: FlushReason) {
+    pub(crate) fn flush(&mut self, batch: &mut Batch, now: Nanos, reason: FlushReason) {
         for stream in [OutputStream::None, OutputStream::Stdout, OutputStream::Stderr] {
             let slot = &mut self.buffered[stream as usize];
             let is_due = |line: &mut PartialLine| match reason {
@@ -109,15 +114,15 @@ impl PartialLines {
         }
     }
 
-    pub(super) fn pending_keys(&self) -> Vec<EventKey> {
+    pub(crate) fn pending_keys(&self) -> Vec<EventKey> {
         self.buffered.iter().flatten().map(|held| EventKey { seq: held.seq, index: 0 }).collect()
     }
 
-    pub(super) fn save(&self) -> Value {
+    pub(crate) fn save(&self) -> Value {
         self.buffered.iter().map(|held| held.as_ref().map_or(Value::Null, PartialLine::save)).collect()
     }
 
-    pub(super) fn restore(saved: &Value) -> Option<PartialLines> {
+    pub(crate) fn restore(saved: &Value) -> Option<PartialLines> {
         let mut parts = PartialLines::default();
         for (at, slot) in parts.buffered.iter_mut().enumerate() {
             let value = saved.get(at)?;

@@ -98,3 +98,16 @@ pub(super) fn decode(
     });
     (out, tallies)
 }
+
+/// The events of [`for_each_batch`] as JSON, without their ids.
+pub fn to_events(decoder: &dyn DynDecoder, bytes: &[u8], step: usize) -> Vec<serde_json::Value> {
+    let mut events = Vec::new();
+    for_each_batch(decoder, Identity::Stream, bytes, step, |batch, _| {
+        for index in (0..batch.rows.len()).filter(|index| batch.rows[*index].alive()) {
+            let mut line = Vec::new();
+            crate::text::ndjson::encode(&crate::event::Event { batch: &batch, index }, None, &mut line);
+            events.push(serde_json::from_slice(&line).expect("an event is JSON"));
+        }
+    });
+    events
+}

@@ -10,10 +10,13 @@ use serde_json::Value;
 use tokio::sync::Mutex;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
+use super::refusal::Refusal;
+use super::relayed_lines::Lines;
 use crate::checkpoint::AckNotifier;
 use crate::event::{FlushReason, PartitionId, unix_now};
 use crate::input::sender::MAX_BATCH_BYTES;
 use crate::input::{DynDecoder, PartitionSender, PartitionStart, SourceSender};
+use crate::telemetry::receive_counters::RECEIVE;
 
 /// Interval between idle markers.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -98,6 +101,21 @@ impl Intake {
         }
         notifier.into_iter().for_each(AckNotifier::ack);
         true
+    }
+
+    /// Like [`Intake::send`], and counts the events.
+    pub(crate) async fn send_relayed(
+        &self,
+        client: &[u8],
+        key: Option<&[u8]>,
+        lines: Lines,
+        notifier: Option<AckNotifier>,
+    ) -> Result<(), Refusal> {
+        if !self.send(client, key, &lines.bytes, notifier).await {
+            return Err(Refusal::unavailable("the pipeline has ended"));
+        }
+        RECEIVE.events.add(lines.events);
+        Ok(())
     }
 
     /// A client may use a key again for other lines, as one does that counts its requests from 1 after each start.

@@ -15,7 +15,8 @@ use crate::net::server_tls;
 pub struct Listener {
     /// The address as it was written.
     pub name: String,
-    address: SocketAddr,
+    /// The address.
+    pub address: SocketAddr,
     /// Terminates TLS, if that is configured.
     pub tls: Option<TlsAcceptor>,
     /// Maximum size of a request, in bytes.

@@ -32,6 +32,11 @@ impl Refusal {
         Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, message)
     }
 
+    /// A message has begun, but does not end.
+    pub fn timed_out() -> Refusal {
+        Refusal::new(StatusCode::REQUEST_TIMEOUT, "a message took longer than `timeout` to arrive")
+    }
+
     pub(super) fn busy(message: &str) -> Refusal {
         Refusal::new(StatusCode::TOO_MANY_REQUESTS, message)
     }

@@ -64,6 +64,12 @@ pub(super) fn skip_passphrase(ssl: &Setting) {
     }
 }
 
+/// The `tls` settings of a source that listens.
+pub(super) fn server_tls(ssl: &Setting) -> Node {
+    skip_passphrase(ssl);
+    map(["certificate", "key"].map(|key| (key, ssl.require(key).map(pem_path))))
+}
+
 /// The `tls` settings of a client other than Kafka's.
 pub(super) fn client_tls(section: &Setting) -> Option<Node> {
     let ssl = ssl(section)?;

@@ -13,9 +13,10 @@ use super::patterns::{glob_from_regex, regex_from_go, split_container_values};
 use super::setting::Setting;
 use super::stage_list::StageList;
 use super::tree::{flag, list, map, text};
-use super::{connection, processors};
+use super::{connection, processors, system_inputs};
 
-const TYPES: [&str; 7] = ["container", "docker", "filestream", "http_endpoint", "kafka", "log", "stdin"];
+const TYPES: [&str; 9] =
+    ["container", "docker", "filestream", "http_endpoint", "journald", "kafka", "log", "stdin", "syslog"];
 
 /// The field with the source's name, for inputs that choose their own index or ingest pipeline.
 pub(super) const INPUT_FIELD: &str = "@metadata.input";
@@ -66,7 +67,9 @@ impl<'a> FilebeatInput<'a> {
         let default = if is_discovered { "container" } else { "log" };
         let given = section.get("type").or_else(|| section.get("input_type"));
         let ty = given.map_or(default, Setting::resolved);
-        if !TYPES.contains(&ty) || is_discovered && matches!(ty, "stdin" | "kafka" | "http_endpoint") {
+        if !TYPES.contains(&ty)
+            || is_discovered && matches!(ty, "stdin" | "kafka" | "http_endpoint" | "syslog" | "journald")
+        {
             section.mark_read();
             let help = match is_discovered {
                 true => "autodiscover reads the container's log; write `type: container`".to_owned(),
@@ -79,7 +82,7 @@ impl<'a> FilebeatInput<'a> {
             section.items_at("paths").into_iter().map(Setting::text_with_container_values).collect();
         let line_source = match ty {
             "http_endpoint" => LineSource::Requests,
-            "kafka" => LineSource::Records,
+            "kafka" | "syslog" | "journald" => LineSource::Records,
             "container" | "docker" => LineSource::Containers,
             _ if is_discovered => LineSource::DiscoveredFiles,
             // Both kinds of source give the same events, but save positions under different keys.
@@ -93,6 +96,8 @@ impl<'a> FilebeatInput<'a> {
             _ if discovery == Some(Discovery::Docker) => "docker",
             _ if is_discovered => "container_files",
             ("stdin", _) => "stdin",
+            ("syslog", _) => "syslog",
+            ("journald", _) => "journald",
             (_, LineSource::Records) => "kafka",
             (_, LineSource::Requests) => "http",
             (_, LineSource::Files) => "file",
@@ -111,6 +116,9 @@ impl<'a> FilebeatInput<'a> {
 
     /// The setting that makes the input start at the end, if any.
     pub fn starts_at_end(&self) -> Option<&Setting> {
+        if self.kind == "journald" {
+            return system_inputs::seek_to_end(self.section);
+        }
         let offset = self.section.get("initial_offset");
         let newest =
             offset.filter(|offset| offset.choose(&[("oldest", false), ("newest", true)]) == Some(true));
@@ -149,6 +157,7 @@ impl<'a> FilebeatInput<'a> {
             out.fields.names.extend(["container.id", "container.name"].map(str::to_owned));
         }
         self.lines.translate(&mut out);
+        system_inputs::rename_fields(self.kind, &mut out);
         self.add_metadata(root, &mut out);
         if self.discovery == Some(Discovery::Kubernetes) {
             out.add_pod();
@@ -210,6 +219,8 @@ impl<'a> FilebeatInput<'a> {
         let mut settings = match self.kind {
             "stdin" => Vec::new(),
             "http" => http_endpoint(section),
+            "syslog" => system_inputs::syslog(section),
+            "journald" => system_inputs::journald(section),
             "kafka" => {
                 let topics = section.require("topics").map(text_list);
                 let group = section.require("group_id").map(Setting::to_text_node);
@@ -384,12 +395,6 @@ fn http_endpoint(section: &Setting) -> SourceSettings {
         ("listen", Some(text(format!("{address}:{}", section.text_at("listen_port").unwrap_or("8000"))))),
         ("path", section.text_node_at("url")),
         ("token", token.map(text)),
-        (
-            "tls",
-            ssl.map(|ssl| {
-                connection::skip_passphrase(ssl);
-                map(["certificate", "key"].map(|key| (key, ssl.require(key).map(connection::pem_path))))
-            }),
-        ),
+        ("tls", ssl.map(connection::server_tls)),
     ]
 }

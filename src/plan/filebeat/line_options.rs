@@ -27,7 +27,7 @@ pub(super) enum LineSource {
     DockerFiles,
     /// The lines of a discovered container's file, which the source provides only without their wrappers.
     DiscoveredFiles,
-    /// Kafka's records.
+    /// Kafka's records, syslog's messages or the journal's entries.
     Records,
     /// The JSON objects of HTTP requests.
     Requests,

@@ -109,7 +109,7 @@ fn problems_are_reported_with_their_line() {
         ),
         ("processors: [drop_event.when.regexp.message: '(']", "error not a regular expression"),
         ("processors: [dissect.tokenizer: '%{a']", "error `dissect.tokenizer` cannot be carried over"),
-        ("filebeat.prospectors: [type: journald]", "error this type of input is not supported"),
+        ("filebeat.prospectors: [type: winlog]", "error this type of input is not supported"),
         ("filebeat.modules: [module: cisco]", "error `module` cannot be carried over list its filesets"),
         ("filebeat.autodiscover.providers: [type: nomad]", "error this provider is not supported"),
         (

@@ -9,17 +9,12 @@ use crate::input::envelope::fields::Value;
 use crate::input::envelope::layout::{EnvelopeLayout, Part};
 use crate::input::envelope::parts::Parts;
 use crate::input::envelope::unwrapper::{Unwrapped, Unwrapper};
+use crate::input::receiver::relayed_lines::{MAX_ENVELOPE_BYTES, MAX_NAME_BYTES};
 use crate::lexer::timestamp::parse_rfc3339;
 use crate::sources::container_files::pod_origin;
 
-/// Maximum size of a tag, a chunk id, or a member that becomes a label. Stages keep origins for a long time.
-pub(super) const MAX_NAME_BYTES: usize = 1024;
-
 /// Maximum number of members in a record that is taken apart.
 const MAX_MEMBERS: u32 = 128;
-
-/// Maximum size of the members beside a line. Kubernetes allows 256 KiB of annotations.
-const MAX_ENVELOPE_BYTES: usize = 512 << 10;
 
 /// A key and a value that are both strings.
 pub(super) type TextMember<'a> = (&'a [u8], &'a [u8]);

@@ -8,11 +8,11 @@
 //!
 //! An entry with an unexpected time or record is kept: with the time of its arrival, or as its JSON.
 
-use super::decoder::{Line, LineOrigin, Lines};
-use super::members::{MAX_NAME_BYTES, Record, RelayedLine, TextMember};
+use super::members::{Record, RelayedLine, TextMember};
 use super::msgpack::{Reader, Token};
 use crate::event::envelope::text_members;
 use crate::event::{NO_TIME, Nanos, Origin, OutputStream, SECOND, template_of};
+use crate::input::receiver::relayed_lines::{Line, LineOrigin, Lines, MAX_NAME_BYTES};
 use crate::input::receiver::{ContentEncoding, Refusal, buffer_limit};
 use crate::sources::container_files::container_origin;
 

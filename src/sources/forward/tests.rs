@@ -1,12 +1,12 @@
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use super::decoder::{ForwardDecoder, Lines};
 use super::message::{Converter, Message};
 use super::msgpack::Token::{self, Array, Bytes, Extension, Float, Int, Map, Nil};
 use super::msgpack::{Framer, Reader, encode};
 use crate::event::{Batch, Buffer, Event, Text};
 use crate::input::Decoder;
+use crate::input::receiver::relayed_lines::{Lines, RelayedDecoder};
 use crate::stages::testing::partition;
 use crate::text::ndjson;
 
@@ -40,7 +40,7 @@ fn events(messages: &[Vec<u8>]) -> Result<Vec<Value>, String> {
     converter.finish(&mut lines);
     let mut batch = Batch::new(partition(), Text::new(Buffer { bytes: lines.bytes, lease: None }));
     batch.read_at = 0;
-    ForwardDecoder.decode(&mut Default::default(), &mut batch, 0);
+    RelayedDecoder.decode(&mut Default::default(), &mut batch, 0);
     let event = |index| {
         let mut line = Vec::new();
         ndjson::encode(&Event { batch: &batch, index }, None, &mut line);

@@ -13,6 +13,7 @@ use super::Break::{
 };
 use super::{Breaks, Rig};
 use crate::harness::gate::{Gate, GateState};
+use crate::harness::journal::Journal;
 use crate::harness::mock_cluster::MockCluster;
 use crate::harness::services::{Container, docker, unique};
 use crate::harness::{Mcpp, scrape, write_file};
@@ -35,8 +36,14 @@ pub(super) fn breaks(kind: &str) -> Breaks {
         "kafka" => (&[Absent, GoneLater, Hanging, RefusingCredentials, RemovedUnread], |_, _| {
             Box::new(super::kafka::Brokers::for_source())
         }),
-        // Their clients keep what is not acknowledged.
-        "http" | "otlp" | "forward" => (&[Absent], |kind, _| Box::new(Listener::new(kind))),
+        // Their clients keep what is not acknowledged. `syslog_source.rs` has the dropped datagrams.
+        "http" | "otlp" | "forward" | "beats" | "syslog" => {
+            (&[Absent], |kind, _| Box::new(Listener::new(kind)))
+        }
+        // journalctl keeps its files open, so `journald_source.rs` removes them between two runs.
+        "journald" => (&[Absent], |_, dir| {
+            Box::new(JournalFiles { journal: Journal::new(dir), link: dir.join("mounted") })
+        }),
         // A silent pipe is idle, and a closed one has ended.
         "stdin" => (&[], |_, _| unreachable!("there is no break")),
         _ => panic!("say how the source {kind} can break"),
@@ -124,6 +131,28 @@ impl Rig for LogFile {
     fn feed(&mut self, _: &Path, line: &str) {
         let record = json!({ "log": format!("{line}\n"), "stream": "stdout", "time": now() });
         self.file.write_all(format!("{record}\n").as_bytes()).unwrap();
+    }
+}
+
+/// A journal whose directory appears late.
+struct JournalFiles {
+    journal: Journal,
+    link: PathBuf,
+}
+
+impl Rig for JournalFiles {
+    fn component(&self) -> Value {
+        json!({ "journald": { "directory": self.link } })
+    }
+
+    fn apply(&mut self, _: Break) {}
+
+    fn repair(&mut self, _: Break) {
+        std::os::unix::fs::symlink(&self.journal.path, &self.link).unwrap();
+    }
+
+    fn feed(&mut self, _: &Path, line: &str) {
+        self.journal.write([format!("MESSAGE={line}")]);
     }
 }
 

@@ -7,6 +7,7 @@ pub mod containers;
 pub mod export;
 pub mod forwarder;
 pub mod gate;
+pub mod journal;
 #[cfg(feature = "kafka")]
 pub mod kafka;
 pub mod loki;
@@ -25,6 +26,7 @@ pub mod scrape;
 pub mod search;
 pub mod services;
 pub mod site;
+pub mod source_run;
 pub mod tmux;
 pub mod web;
 pub mod writer;

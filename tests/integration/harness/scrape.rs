@@ -17,7 +17,8 @@ pub struct Scraper {
 
 /// A free port below the ephemeral range (32768), so that no outgoing connection takes it while the process restarts.
 ///
-/// Tests may run in separate processes. A UDP socket with the same number reserves the port until this one exits.
+/// Tests may run in separate processes. A UDP socket with the same number reserves the port until this one exits. It is
+/// on another loopback address, so that the test can use UDP too.
 pub fn port() -> u16 {
     let mut ports = (0..12_000).map(|next| 20_000 + ((std::process::id() * 16 + next) % 12_000) as u16);
     let reserve = |port: &u16| {
@@ -25,7 +26,7 @@ pub fn port() -> u16 {
         // The probe does not listen: a child that another test is starting holds it until its `exec`.
         let probe = tokio::net::TcpSocket::new_v4().unwrap();
         probe.set_reuseaddr(true).unwrap();
-        UdpSocket::bind(address).map(std::mem::forget).is_ok() && probe.bind(address).is_ok()
+        UdpSocket::bind(("127.0.0.9", *port)).map(std::mem::forget).is_ok() && probe.bind(address).is_ok()
     };
     ports.find(reserve).expect("a free port")
 }

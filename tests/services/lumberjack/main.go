@@ -1,4 +1,5 @@
 // A Beats protocol receiver on Elastic's go-lumber. It prints its address, then each event before acknowledging it.
+// With -send, it is a client instead.
 package main
 
 import (
@@ -24,7 +25,12 @@ func check(err error) {
 func main() {
 	certificates := flag.String("tls", "", "use TLS with server.pem of this directory, and require a client certificate")
 	delay := flag.Duration("delay", 0, "send keepalives for this time before each ack")
+	address := flag.String("send", "", "send numbered events to this address, and print how many are acknowledged")
 	flag.Parse()
+	if *address != "" {
+		send(*address, *certificates != "")
+		return
+	}
 	log.SetOutput(io.Discard)
 
 	listener, err := net.Listen("tcp", "127.0.0.1:0")

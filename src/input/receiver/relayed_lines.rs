@@ -20,7 +20,7 @@ use crate::input::decode::truncated_len;
 const HEADER_LEN: usize = 19;
 
 /// One event.
-pub(super) struct Line<'a> {
+pub(crate) struct Line<'a> {
     pub text: &'a [u8],
     /// The text is JSON, so it has no line break.
     pub is_json: bool,
@@ -31,7 +31,7 @@ pub(super) struct Line<'a> {
 
 /// An origin with its [envelope](SharedOrigin::envelope).
 #[derive(Clone, Debug, Default, PartialEq, serde::Serialize, serde::Deserialize)]
-pub(super) struct LineOrigin {
+pub(crate) struct LineOrigin {
     pub origin: Origin,
     pub envelope: String,
 }
@@ -42,9 +42,21 @@ impl From<Origin> for LineOrigin {
     }
 }
 
+/// Maximum size of a name that becomes part of an origin. Stages keep origins for a long time.
+pub(crate) const MAX_NAME_BYTES: usize = 1024;
+
+/// Maximum size of the members beside a line. Kubernetes allows 256 KiB of annotations.
+pub(crate) const MAX_ENVELOPE_BYTES: usize = 512 << 10;
+
+/// A sender's name for something, within [`MAX_NAME_BYTES`].
+pub(crate) fn to_name(text: impl AsRef<[u8]>) -> String {
+    let text = text.as_ref();
+    String::from_utf8_lossy(&text[..truncated_len(text, MAX_NAME_BYTES)]).into_owned()
+}
+
 /// A run of lines under construction.
 #[derive(Debug, Default)]
-pub(super) struct Lines {
+pub(crate) struct Lines {
     pub bytes: Vec<u8>,
     pub events: u64,
     origin: Option<LineOrigin>,
@@ -81,11 +93,11 @@ impl Lines {
 }
 
 /// Decodes [`Lines`].
-pub(super) struct ForwardDecoder;
+pub(crate) struct RelayedDecoder;
 
 /// The origin from the last origin line, which an earlier batch of the run may have held.
 #[derive(Clone, Debug, Default)]
-pub(super) struct CurrentOrigin(Arc<SharedOrigin>);
+pub(crate) struct CurrentOrigin(Arc<SharedOrigin>);
 
 impl StageState for CurrentOrigin {
     fn pending_keys(&self) -> Vec<EventKey> {
@@ -101,7 +113,7 @@ impl StageState for CurrentOrigin {
     }
 }
 
-impl Decoder for ForwardDecoder {
+impl Decoder for RelayedDecoder {
     type State = CurrentOrigin;
 
     fn start(&self) -> CurrentOrigin {

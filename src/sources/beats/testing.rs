@@ -1,0 +1,44 @@
+//! Reads a connection's bytes without a socket, for tests and fuzzing.
+
+use std::io::Write as _;
+
+use super::frames::Framer;
+use super::window::Window;
+use crate::input::decode::testing::to_events;
+use crate::input::receiver::Framing as _;
+use crate::input::receiver::relayed_lines::RelayedDecoder;
+
+const LIMIT: usize = 64 << 10;
+
+/// The events of bytes that arrive `step` at a time, up to the first refusal.
+pub fn read(bytes: &[u8], step: usize) -> Vec<serde_json::Value> {
+    let mut framer = Framer::new(LIMIT);
+    let (mut buffer, mut events) = (Vec::new(), Vec::new());
+
+    for piece in bytes.chunks(step) {
+        buffer.extend_from_slice(piece);
+        while let Ok(Some(length)) = framer.message_len(&buffer) {
+            let Ok(window) = Window::read(&buffer[..length], LIMIT, LIMIT) else { return events };
+            events.extend(to_events(&RelayedDecoder, &window.lines.bytes, usize::MAX));
+            buffer.drain(..length);
+        }
+    }
+    events
+}
+
+/// The frames of a window.
+pub fn window(events: &[String], is_compressed: bool) -> Vec<u8> {
+    let number = |number: usize| (number as u32).to_be_bytes();
+    let frame = |(at, event): (usize, &String)| {
+        [&b"2J"[..], &number(at + 1), &number(event.len()), event.as_bytes()].concat()
+    };
+    let mut frames = Vec::from_iter(events.iter().enumerate().flat_map(frame));
+
+    if is_compressed {
+        let mut encoder = flate2::write::ZlibEncoder::new(Vec::new(), flate2::Compression::fast());
+        let packed =
+            encoder.write_all(&frames).and_then(|()| encoder.finish()).expect("a vector takes all bytes");
+        frames = [&b"2C"[..], &number(packed.len()), &packed].concat();
+    }
+    [&b"2W"[..], &number(events.len()), &frames].concat()
+}

@@ -1,0 +1,137 @@
+//! Converts the events that get one ack to lines, with the [unwrapper](crate::input::envelope).
+
+use std::path::Path;
+
+use super::frames::{Frame, malformed};
+use crate::event::envelope::SENDER_LABEL;
+use crate::event::{NO_TIME, Origin, OutputStream};
+use crate::input::envelope::catalog::CATALOG;
+use crate::input::envelope::fields::{Fields, Value};
+use crate::input::envelope::layout::Part;
+use crate::input::envelope::parts::Parts;
+use crate::input::envelope::unwrapper::{OriginNames, Unwrapped, Unwrapper};
+use crate::input::receiver::relayed_lines::{Line, LineOrigin, Lines, MAX_ENVELOPE_BYTES, to_name};
+use crate::input::receiver::{ContentEncoding, Refusal, buffer_limit};
+use crate::lexer::timestamp::parse_rfc3339;
+use crate::sources::container_files::pod_origin;
+use crate::telemetry::receive_counters::RECEIVE;
+
+/// The converted events.
+pub(super) struct Window {
+    pub lines: Lines,
+    /// The sequence number of the last event.
+    pub last: u32,
+    /// Whether an event has a time and a place in a file, so that an equal window is a repetition.
+    pub is_unique: bool,
+    max_body: usize,
+    max_line_bytes: usize,
+    unwrapper: Unwrapper,
+}
+
+impl Window {
+    /// Reads complete frames.
+    pub fn read(frames: &[u8], max_body: usize, max_line_bytes: usize) -> Result<Window, Refusal> {
+        let unwrapper = Unwrapper::default();
+        let mut window = Window {
+            lines: Lines::default(),
+            last: 0,
+            is_unique: false,
+            max_body,
+            max_line_bytes,
+            unwrapper,
+        };
+        window.add_frames(frames, true)?;
+        Ok(window)
+    }
+
+    fn add_frames(&mut self, mut rest: &[u8], may_be_compressed: bool) -> Result<(), Refusal> {
+        while !rest.is_empty() {
+            let (frame, length) = Frame::read(rest, self.max_body)?.ok_or_else(malformed)?;
+            rest = &rest[length..];
+            match frame {
+                Frame::Window(_) => {}
+                Frame::Event { sequence, json } => {
+                    self.last = sequence;
+                    self.add_event(json);
+                }
+                Frame::Compressed(packed) if may_be_compressed => {
+                    self.add_frames(&ContentEncoding::Zlib.decompress(packed, self.max_body)?, false)?
+                }
+                Frame::Compressed(_) => return Err(malformed()),
+            }
+            if self.lines.bytes.len() > buffer_limit(self.max_body) {
+                return Err(Refusal::too_large(self.max_body));
+            }
+        }
+        Ok(())
+    }
+
+    fn add_event(&mut self, json: &[u8]) {
+        let mut whole = Line {
+            text: json,
+            is_json: false,
+            is_truncated: false,
+            stream: OutputStream::None,
+            time: NO_TIME,
+        };
+        let text = str::from_utf8(json).map_or_else(|_| String::from_utf8_lossy(json), Into::into);
+        // A refusal would make the client send this event for ever.
+        let Some(fields) = Fields::parse(&text) else {
+            RECEIVE.not_json.add(1);
+            return self.lines.push(&LineOrigin::default(), &whole, self.max_line_bytes);
+        };
+
+        // A blank line of a file may continue a record. Any other event without text has its content in its fields.
+        let is_of_file = fields.get("log.offset").is_some();
+        let message = fields.member("message").and_then(Value::as_str);
+        let has_message = message.is_some_and(|text| is_of_file || !text.trim_ascii().is_empty());
+
+        let mut parts = Parts { fields, layout: &CATALOG.unlisted.layout };
+        let time = parts.take(Part::Time, |value| parse_rfc3339(value.as_str()?.as_bytes()));
+        self.is_unique |= time.is_some() && is_of_file;
+        let Unwrapped { line, origin, stream, level, .. } = self.unwrapper.unwrap(&mut parts);
+        let origin = to_origin(origin, &parts.fields);
+        whole.time = time.unwrap_or(NO_TIME);
+        whole.stream = stream;
+
+        let mut envelope = Vec::with_capacity(json.len());
+        parts.fields.write(&mut envelope);
+        match line {
+            Some(line) if has_message && level.is_none() && envelope.len() <= MAX_ENVELOPE_BYTES => {
+                let origin =
+                    LineOrigin { origin, envelope: String::from_utf8(envelope).expect("JSON is UTF-8") };
+                self.lines.push(&origin, &Line { text: line.as_bytes(), ..whole }, self.max_line_bytes);
+            }
+            _ => self.lines.push(&origin.into(), &whole, self.max_line_bytes),
+        }
+    }
+}
+
+/// Completes the unwrapper's names with what only a Beat's events have.
+fn to_origin(names: OriginNames<'_>, fields: &Fields<'_>) -> Origin {
+    let text = |name| fields.get(name).and_then(Value::as_str);
+    let name = |field| to_name(text(field).unwrap_or_default());
+
+    let mut origin = if text("kubernetes.pod.name").is_some() {
+        let [namespace, pod, uid, container] = [
+            "kubernetes.namespace",
+            "kubernetes.pod.name",
+            "kubernetes.pod.uid",
+            "kubernetes.container.name",
+        ]
+        .map(name);
+        pod_origin(&namespace, &pod, &uid, &container)
+    } else {
+        let file =
+            text("log.file.path").and_then(|path| Path::new(path.rsplit('\\').next()?).file_stem()?.to_str());
+        Origin {
+            deployment: names.deployment.as_deref().or(file).or_else(|| text("@metadata.beat")).map(to_name),
+            template: names.template.as_deref().map(to_name),
+            container: names.container.as_deref().map(to_name),
+            labels: vec![(SENDER_LABEL.to_owned(), [name("host.name"), name("log.file.path")].join(":"))],
+            ..Origin::default()
+        }
+    };
+    origin.image = text("container.image.name").map(to_name);
+    origin
+}
