@@ -399,3 +399,30 @@ fn a_pipeline_says_that_it_splits_no_list_of_records() {
     run_to_end(&log).assert_stderr_contains("is a list of OpenTelemetry's records");
     assert!(!run_on(&log, &["logs"]).stderr.contains("is a list"));
 }
+
+#[test]
+fn rows_with_different_fields_for_their_lines_are_all_unwrapped() {
+    let log = to_lines([("textPayload", json!("listening")), ("jsonPayload", json!({ "message": "paid" })), ("jsonPayload", json!({ "level": 50, "msg": "no route" }))].map(
+        |(key, line)| json!({ "timestamp": "2026-05-04T15:00:00Z", "severity": "INFO", "resource": { "labels": { "container_name": "shop" } }, key: line }),
+    ));
+
+    for events in [run_on(&log, &["logs", "--format=json"]).json(), run_pipeline(&log)] {
+        let mut levels = Vec::from_iter(events.iter().map(|event| event["level"].as_str()));
+        levels.sort();
+        assert_eq!(levels, ["ERROR", "INFO", "INFO"].map(Some));
+        assert_eq!(column(&events, "deployment"), json!(["shop", "shop", "shop"]));
+    }
+}
+
+#[test]
+fn the_journals_container_is_the_server() {
+    let rows =
+        [("shop", line("ERROR")), ("cart", line("INFO")), ("shop", "    at pay (shop.js:1:2)".to_owned())];
+    let log = to_lines(rows.map(|(name, text)| json!({ "__REALTIME_TIMESTAMP": "1777906800000000", "CONTAINER_NAME": name, "MESSAGE": text })));
+
+    let errors = run_on(&log, &["logs", "--format=json", "--filter=at pay"]).json();
+    assert_eq!(
+        json!([column(&errors, "deployment"), column(&errors, "level")]),
+        json!([["shop"], ["ERROR"]])
+    );
+}

@@ -14,6 +14,7 @@ parts:
     - kubernetes.container.name
     - container.name
     - container_name
+    - CONTAINER_NAME
     - resource.labels.container_name
     - resource.labels.service_name
     - resource.labels.function_name

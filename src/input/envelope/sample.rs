@@ -372,13 +372,24 @@ fn find_path(form: &Form, part: Part, has: impl Fn(&str) -> bool) -> Option<Stri
     })
 }
 
-/// The field in which the catalog expects the line, for lines that show no sign of a log.
+/// The field in which the catalog expects the line, for lines that show no sign of a log. If records have different ones, as for
+/// text and for JSON, all of them.
 fn find_listed_line(records: &[SampledRecord<'_>], listed: &Form) -> Option<(Vec<LinePlace>, Evidence)> {
     let is_text =
         |name: &str| is_most(records, |record| record.fields.get(name).is_some_and(|found| found.is_escaped));
-    let name = find_path(listed, Part::Line, is_text)?;
-    let evidence = evidence_of_field(records, &name);
-    Some((vec![LinePlace::Field(name)], evidence))
+    if let Some(name) = find_path(listed, Part::Line, is_text) {
+        let evidence = evidence_of_field(records, &name);
+        return Some((vec![LinePlace::Field(name)], evidence));
+    }
+
+    // The `log` of the Elastic Common Schema is metadata.
+    let is_used =
+        |name: &&str| *name != "log" && records.iter().any(|record| record.fields.contains_key(*name));
+    let names = Vec::from_iter(listed.layout.names(Part::Line).filter(is_used));
+    let evidence = Evidence::collect(records, |record| names.iter().find_map(|name| value_of(record, name)));
+
+    let places = names.iter().map(|name| LinePlace::Field((*name).to_owned())).collect();
+    (10 * evidence.found >= 9 * records.len()).then_some((places, evidence))
 }
 
 /// The fields beside the line that tell writers apart: those with a usual name, however few writers the sample has, and any other
