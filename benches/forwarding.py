@@ -125,7 +125,11 @@ def contenders(
 
 def shipped(work: str, pattern: str) -> str:
     """The text of a shipped pipeline, with the files that match `pattern` as its source."""
-    text = (HERE.parent / "pipelines" / PIPELINES[work]).read_text()
+    return with_source((HERE.parent / "pipelines" / PIPELINES[work]).read_text(), pattern)
+
+
+def with_source(text: str, pattern: str) -> str:
+    """Replaces a pipeline's sources by the container logs that match `pattern`."""
     source = f'sources:\n  pods: {{ container_files: {{ paths: ["{pattern}"] }} }}\n'
     text, count = re.subn(r"^sources:\n(?: .*\n)+", lambda _: source, text, flags=re.MULTILINE)
     expect("sources", count, 1)
