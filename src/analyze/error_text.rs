@@ -1,6 +1,5 @@
 //! Reads the text of an error record, and derives the key of its group.
 
-use std::borrow::Cow;
 use std::cell::RefCell;
 use std::ops::Range;
 
@@ -8,6 +7,7 @@ use rustc_hash::FxHashMap;
 
 use crate::activity::causes::is_class;
 use crate::event::{Cell, Event, Field, Value};
+use crate::lexer::short_text::lossy_str;
 use crate::lexer::{pattern, traceback};
 use crate::text::human::{clean, failure_reason};
 use crate::text::template::write_value;
@@ -62,7 +62,7 @@ impl ErrorText {
                 }
             }
         }
-        let whole = to_text(&texts[start..]);
+        let whole = lossy_str(&texts[start..]);
         let (reason, mask, has_traceback, frame) = match traceback::find(&whole) {
             Some(found) => {
                 let reason = failure_reason::truncated(&clean(
@@ -110,18 +110,13 @@ fn cached_mask(reason: &str) -> String {
 
 /// Shortens an error's whole text to an example. It may have control characters.
 pub fn to_example(whole: &[u8]) -> String {
-    let whole = to_text(whole);
+    let whole = lossy_str(whole);
     if whole.len() <= 2 * EXAMPLE_PART {
         return whole.into_owned();
     }
     let (head, tail) =
         (whole.floor_char_boundary(EXAMPLE_PART), whole.ceil_char_boundary(whole.len() - EXAMPLE_PART));
     [&whole[..head], "\n[…]\n", &whole[tail..]].concat()
-}
-
-/// Like `String::from_utf8_lossy`, which is several times slower for valid text.
-fn to_text(bytes: &[u8]) -> Cow<'_, str> {
-    simdutf8::basic::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed)
 }
 
 /// The class of a failed call whose record gives no reason, or the first line of any other error.

@@ -758,7 +758,7 @@ impl Batch {
         let pairs = self.record_fields(row);
         let mut has_object = false;
         // The last duplicate key wins, as in other JSON parsers.
-        for pair in pairs.iter().rev() {
+        for pair in pairs.iter().rev().filter(|pair| text.may_start(pair.key, name)) {
             if text.equals(pair.key, name) {
                 return self.cell_value(pair.value);
             }
@@ -786,7 +786,8 @@ impl Batch {
 
     #[inline(always)]
     fn column_value(&self, row: u32, field: Field) -> Value<'_> {
-        self.column_of(field).map_or(Value::Missing, |at| self.value_in(&self.columns[at].1, row))
+        let Some(at) = self.column_of(field) else { return Value::Missing };
+        self.value_in(&self.columns[at].1, row)
     }
 
     /// A row's value in one of the batch's columns.

@@ -64,11 +64,14 @@ impl Origin {
     /// Renders the known members of `,"deployment":"…","template":"…","container":"…"` for copying into NDJSON.
     pub fn to_json_members(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        for (key, value) in
-            [("deployment", &self.deployment), ("template", &self.template), ("container", &self.container)]
-        {
+        for (key, value) in [
+            (r#","deployment":""#, &self.deployment),
+            (r#","template":""#, &self.template),
+            (r#","container":""#, &self.container),
+        ] {
             let Some(value) = value else { continue };
-            out.extend_from_slice(format!(",\"{key}\":\"").as_bytes());
+            out.reserve(key.len() + value.len() + 1);
+            out.extend_from_slice(key.as_bytes());
             escape_into(value.as_bytes(), &mut out);
             out.push(b'"');
         }

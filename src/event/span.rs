@@ -154,15 +154,26 @@ impl<'a> TextView<'a> {
         if span.len() < name.len() || !span.is_escaped() && span.len() != name.len() {
             return false;
         }
+        self.may_start(span, name) && self.equals_unescaped(span, name)
+    }
+
+    /// Whether `name` may start with the unescaped text of a span, to judge by the first byte.
+    #[inline(always)]
+    pub fn may_start(&self, span: Span, name: &[u8]) -> bool {
         let first = self.onwards(span).first();
-        let may_be_equal = first == name.first() || first == Some(&b'\\') || name.is_empty();
-        may_be_equal && self.equals_unescaped(span, name)
+        first == name.first() || first == Some(&b'\\') || span.is_empty()
     }
 
     fn equals_unescaped(&self, span: Span, name: &[u8]) -> bool {
         let stored = &self.onwards(span)[..span.len()];
-        if !span.is_escaped() || is_short_and_plain(stored) || !stored.contains(&b'\\') {
+        if !span.is_escaped() {
             return stored == name;
+        }
+
+        // An escape matters only if the texts are equal up to it.
+        let same = stored.iter().zip(name).take_while(|(a, b)| a == b && **a != b'\\').count();
+        if stored.get(same) != Some(&b'\\') {
+            return same == stored.len() && same == name.len();
         }
         let mut plain = Vec::new();
         escape::unescape_into(stored, &mut plain);
@@ -211,7 +222,7 @@ impl Text {
     pub fn may_have_carriage_return(&self, span: Span) -> bool {
         let stored = self.stored(span);
         if span.is_escaped() {
-            literals::find(stored, br"\r").is_some()
+            memchr::memchr(b'\\', stored).is_some_and(|at| literals::find(&stored[at..], br"\r").is_some())
         } else {
             memchr::memchr(b'\r', stored).is_some()
         }
@@ -280,5 +291,25 @@ impl Text {
         }
         let buf = Arc::get_mut(&mut self.buf).expect("just made unique");
         &mut buf.bytes[range]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    proptest::proptest! {
+        #![proptest_config(proptest::prelude::ProptestConfig { cases: 5000, ..crate::lexer::seeded() })]
+
+        #[test]
+        fn a_span_equals_only_its_unescaped_text(stored in r"(a|b|\\u0061|\\\\){0,3}", name in r"[ab\\]{0,3}") {
+            let mut text = Text::default();
+            let span = text.push(stored.as_bytes());
+            text.push(b"ab");
+            let plain: String = serde_json::from_str(&format!("\"{stored}\"")).unwrap();
+
+            assert_eq!(text.view().equals(span.escaped(true), name.as_bytes()), plain == name);
+            assert_eq!(text.view().equals(span, name.as_bytes()), stored == name);
+        }
     }
 }

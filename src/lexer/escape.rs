@@ -7,7 +7,10 @@
 use fearless_simd::{Level, Simd, dispatch, prelude::*, u8x64};
 
 use super::json::{self, hex4};
-use super::short_text::{append_prefix, find_backslash, is_short_and_plain};
+use super::short_text::{
+    BLOCK, append_prefix, append_with, find_backslash, find_string_stop, is_short_and_plain, is_utf8,
+    string_stops,
+};
 
 /// Unescapes the contents of a JSON string and appends them to `out`.
 pub fn unescape_into(mut s: &[u8], out: &mut Vec<u8>) {
@@ -97,58 +100,60 @@ const UNESCAPED: [u8; 256] = {
     table
 };
 
-/// Bytes that must be escaped in a JSON string.
-const SPECIAL: [bool; 256] = {
-    let mut table = [false; 256];
-    let mut i = 0;
-    while i < 32 {
-        table[i] = true;
-        i += 1;
-    }
-    table[b'"' as usize] = true;
-    table[b'\\' as usize] = true;
-    table
-};
-
 /// Appends `s` to `out`, JSON-escaped and without quotes.
 pub fn escape_into(s: &[u8], out: &mut Vec<u8>) {
     if is_short_and_plain(s) {
-        return out.extend_from_slice(s);
+        out.extend_from_slice(s);
+    } else if is_utf8(s) {
+        escape_valid_into(s, out);
+    } else {
+        escape_valid_into(String::from_utf8_lossy(s).as_bytes(), out);
     }
-    match std::str::from_utf8(s) {
-        Ok(_) => escape_valid_into(s, out),
-        Err(_) => escape_valid_into(String::from_utf8_lossy(s).as_bytes(), out),
-    }
-}
-
-/// Bytes scanned at once; compilers vectorise this width.
-const BLOCK: usize = 32;
-
-/// Whether no byte of the block needs escaping.
-fn is_clean(block: &[u8]) -> bool {
-    !block.iter().fold(false, |any, &b| any | (b < 32) | (b == b'"') | (b == b'\\'))
 }
 
 fn escape_valid_into(s: &[u8], out: &mut Vec<u8>) {
-    let (mut done, mut at) = (0, 0);
-    while at < s.len() {
-        let end = (at + BLOCK).min(s.len());
-        if end - at == BLOCK && is_clean(&s[at..end]) {
-            at = end;
-            continue;
+    let mut done = 0;
+    while let Some(at) = find_string_stop(s, done) {
+        append_prefix(&s[done..], at - done, out);
+        if let Some(block) = s[at..].first_chunk()
+            && escape_quotes(block, out)
+        {
+            done = at + BLOCK;
+        } else {
+            push_escaped(s[at], out);
+            done = at + 1;
         }
-        for (at, &byte) in s[at..end].iter().enumerate().map(|(i, byte)| (at + i, byte)) {
-            if SPECIAL[byte as usize] {
-                out.extend_from_slice(&s[done..at]);
-                done = at + 1;
-                push_escaped(byte, out);
-            }
-        }
-        at = end;
     }
     out.extend_from_slice(&s[done..]);
 }
 
+/// Appends the first of two blocks, unless it has a control character. JSON has a quote every few bytes.
+#[inline(always)]
+fn escape_quotes(blocks: &[u8; 2 * BLOCK], out: &mut Vec<u8>) -> bool {
+    let block = blocks.first_chunk::<BLOCK>().expect("there are two");
+    if block.iter().fold(false, |any, byte| any | (*byte < b' ')) {
+        return false;
+    }
+
+    append_with::<{ 3 * BLOCK }>(out, |room| {
+        room[..BLOCK].copy_from_slice(block);
+        let mut stops = string_stops(block);
+        let mut added = 0;
+        while stops != 0 {
+            // The remainders change no value, but spare the bounds checks.
+            let at = stops.trailing_zeros() as usize % BLOCK;
+            let place = at + added % BLOCK;
+            room[place] = b'\\';
+            room[place + 1..][..BLOCK].copy_from_slice(&blocks[at..][..BLOCK]);
+            added += 1;
+            stops &= stops - 1;
+        }
+        BLOCK + added
+    });
+    true
+}
+
+#[inline(always)]
 fn push_escaped(byte: u8, out: &mut Vec<u8>) {
     match byte {
         b'"' => out.extend_from_slice(b"\\\""),
@@ -167,28 +172,13 @@ fn push_escaped(byte: u8, out: &mut Vec<u8>) {
 
 /// Whether `s` is valid JSON string content: UTF-8, valid escapes, and no bare quote or control character.
 pub fn is_escaped(s: &[u8]) -> bool {
-    if std::str::from_utf8(s).is_err() {
-        return false;
+    let mut from = 0;
+    while let Some(at) = find_string_stop(s, from) {
+        let end = if s[at] == b'\\' { json::escape(s, at) } else { None };
+        let Some(end) = end else { return false };
+        from = end;
     }
-    let mut at = 0;
-    while at < s.len() {
-        let end = (at + BLOCK).min(s.len());
-        if end - at == BLOCK && is_clean(&s[at..end]) {
-            at = end;
-            continue;
-        }
-        while at < end {
-            match s[at] {
-                b'\\' => match json::escape(s, at) {
-                    Some(next) => at = next,
-                    None => return false,
-                },
-                byte if SPECIAL[byte as usize] => return false,
-                _ => at += 1,
-            }
-        }
-    }
-    true
+    is_utf8(s)
 }
 
 #[cfg(test)]
@@ -239,6 +229,14 @@ mod tests {
 
     proptest::proptest! {
         #![proptest_config(crate::lexer::seeded())]
+
+        #[test]
+        fn long_text_is_escaped_as_by_serde_json(text in r#"(["\\]{0,40}[aé]{0,40}\n?){0,8}"#) {
+            let mut own = vec![b'"'];
+            escape_into(text.as_bytes(), &mut own);
+            own.push(b'"');
+            proptest::prop_assert_eq!(own, serde_json::to_vec(&text).unwrap());
+        }
 
         #[test]
         fn long_text_is_unescaped_like_short_text(text in r#"(x{0,150}(\\["n\\]|\\u003c){0,3}){0,12}(\\u00e9|\\q|\\)?y{0,200}"#) {

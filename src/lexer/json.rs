@@ -5,9 +5,7 @@
 //! * Nesting deeper than [`MAX_DEPTH`] is rejected, as in `serde_json`.
 //! * The caller must ensure that the text is UTF-8.
 
-use memchr::memchr2;
-
-use super::short_text::{BLOCK, leading_digits, leading_string_bytes};
+use super::short_text::{BLOCK, find_string_stop, leading_digits, leading_string_bytes};
 
 /// Maximum nesting depth, the same as in `serde_json`.
 pub const MAX_DEPTH: usize = 127;
@@ -95,11 +93,7 @@ fn object_with(
     loop {
         let key_end = string(s, at)?;
         let key = (at + 1, key_end - 1);
-        at = skip_whitespace(s, key_end);
-        if s.get(at) != Some(&b':') {
-            return None;
-        }
-        at = skip_whitespace(s, at + 1);
+        at = skip_whitespace(s, after_sign(s, key_end, b':')?);
         let valid = inlined_value(s, at, depth - 1);
         let (end, kind) = match recover(at) {
             // The start of `05` is valid too.
@@ -107,13 +101,21 @@ fn object_with(
             _ => valid?,
         };
         f(JsonMember { key, value: (at, end), kind });
-        at = skip_whitespace(s, end);
-        match s.get(at)? {
-            b',' => at = skip_whitespace(s, at + 1),
-            b'}' => return Some(at + 1),
-            _ => return None,
+        match after_sign(s, end, b',') {
+            Some(next) => at = skip_whitespace(s, next),
+            None => return after_sign(s, end, b'}'),
         }
     }
+}
+
+/// The offset after `sign`, if it is next apart from white space. Logs rarely have any before it.
+#[inline(always)]
+fn after_sign(s: &[u8], at: usize, sign: u8) -> Option<usize> {
+    if s.get(at) == Some(&sign) {
+        return Some(at + 1);
+    }
+    let at = skip_whitespace(s, at);
+    (s.get(at) == Some(&sign)).then_some(at + 1)
 }
 
 fn array(s: &[u8], at: usize, depth: usize) -> Option<usize> {
@@ -200,24 +202,13 @@ pub fn string(s: &[u8], at: usize) -> Option<usize> {
 /// The end offset of a string whose content continues at `from`.
 pub(super) fn rest_of_string(s: &[u8], mut from: usize) -> Option<usize> {
     loop {
-        let rest = s.get(from..)?;
-        // JSON inside a string has an escape every few bytes.
-        let near = rest
-            .first_chunk()
-            .map(leading_string_bytes)
-            .filter(|at| *at < BLOCK && matches!(rest[*at], b'"' | b'\\'));
-        let far = || memchr2(b'"', b'\\', rest).filter(|at| !has_control(&rest[..*at]));
-        let hit = from + near.or_else(far)?;
-        if s[hit] == b'"' {
-            return Some(hit + 1);
+        let stop = find_string_stop(s, from)?;
+        match s[stop] {
+            b'"' => return Some(stop + 1),
+            b'\\' => from = escape(s, stop)?,
+            _ => return None,
         }
-        from = escape(s, hit)?;
     }
-}
-
-/// Whether `s` contains a byte below 32. Written so that the compiler vectorises it.
-fn has_control(s: &[u8]) -> bool {
-    s.iter().fold(false, |any, &b| any | (b < 32))
 }
 
 /// The end offset of the escape whose backslash is at `at`, if it is valid. Surrogates must be paired, as `serde_json`

@@ -4,6 +4,8 @@
 //! its time on mispredicted branches. These functions use only the vector instructions that every CPU of the target has,
 //! so they are inlined anywhere.
 
+use std::borrow::Cow;
+
 use fearless_simd::{Level, dispatch, prelude::*, u8x16, u8x32};
 
 /// Bytes in a block.
@@ -12,11 +14,35 @@ pub const BLOCK: usize = 32;
 /// The number of bytes before the first quote, backslash or control character.
 #[inline(always)]
 pub fn leading_string_bytes(block: &[u8; BLOCK]) -> usize {
-    let stops = dispatch!(Level::baseline(), simd => {
+    (string_stops(block) | 1 << BLOCK).trailing_zeros() as usize
+}
+
+/// The offset of the first quote, backslash or control character from `from` on.
+#[inline(always)]
+pub fn find_string_stop(text: &[u8], mut from: usize) -> Option<usize> {
+    while let Some(block) = text.get(from..)?.first_chunk() {
+        let stops = string_stops(block);
+        if stops != 0 {
+            return Some(from + stops.trailing_zeros() as usize);
+        }
+        from += BLOCK;
+    }
+
+    let rest = &text[from..];
+    let Some(last) = text.last_chunk() else {
+        return Some(from + rest.iter().position(|byte| matches!(byte, b'"' | b'\\' | ..b' '))?);
+    };
+    let stops = string_stops(last) >> (BLOCK - rest.len());
+    (stops != 0).then(|| from + stops.trailing_zeros() as usize)
+}
+
+/// A bit for each quote, backslash and control character.
+#[inline(always)]
+pub fn string_stops(block: &[u8; BLOCK]) -> u64 {
+    dispatch!(Level::baseline(), simd => {
         let bytes = u8x32::from_slice(simd, block);
         (bytes.simd_eq(b'"') | bytes.simd_eq(b'\\') | bytes.simd_lt(b' ')).to_bitmask()
-    });
-    (stops | 1 << BLOCK).trailing_zeros() as usize
+    })
 }
 
 /// The number of leading bytes that are ASCII, and the same with and without JSON escapes.
@@ -138,6 +164,12 @@ pub fn is_utf8(text: &[u8]) -> bool {
     text.is_ascii() || std::str::from_utf8(text).is_ok()
 }
 
+/// Like [`String::from_utf8_lossy`], which takes several times as long for valid text.
+#[inline]
+pub fn lossy_str(text: &[u8]) -> Cow<'_, str> {
+    simdutf8::basic::from_utf8(text).map_or_else(|_| String::from_utf8_lossy(text), Cow::Borrowed)
+}
+
 /// Whether two blocks have the same first `length` bytes.
 #[inline(always)]
 pub fn have_prefix(a: &[u8; BLOCK], b: &[u8; BLOCK], length: usize) -> bool {
@@ -200,7 +232,7 @@ impl PaddedText {
 #[inline(always)]
 pub fn append_with<const ROOM: usize>(out: &mut Vec<u8>, write: impl FnOnce(&mut [u8; ROOM]) -> usize) {
     let start = out.len();
-    out.extend([0; ROOM]);
+    out.extend_from_slice(&[0; ROOM]);
     let length = out.last_chunk_mut().map_or(0, write);
     out.truncate(start + length);
 }

@@ -17,6 +17,10 @@ const BLOCK: usize = 512;
 /// Whether a continuation byte follows ASCII, or a lead byte has no continuation. Much faster than validating UTF-8,
 /// and true for a buffer if it is true for one of its lines.
 pub fn has_stray_byte(text: &[u8]) -> bool {
+    if simdutf8::basic::from_utf8(text).is_ok() {
+        return false;
+    }
+
     let is_stray = |before: u8, byte: u8| {
         let continues = byte & 0xc0 == 0x80;
         // Non-short-circuit operators let the compiler vectorise the loop.

@@ -28,7 +28,7 @@ use crate::event::{
     Batch, Cell, Column, Constant, Event, EventId, Field, NO_TIME, Nanos, Row, RowFlags, Span, TextView,
     Value,
 };
-use crate::lexer::short_text::{BLOCK, PaddedText, append_prefix, append_with, is_short_and_plain};
+use crate::lexer::short_text::{BLOCK, PaddedText, append_prefix, append_with, is_short_and_plain, is_utf8};
 
 use super::event_fields::is_absent;
 use super::field_names::{NameEntry, NameInfo, NameTable};
@@ -325,7 +325,7 @@ pub fn text(batch: &Batch, span: Span, out: &mut Vec<u8>) -> bool {
         return false;
     }
     escape_into(stored, out);
-    !stored.is_ascii() && std::str::from_utf8(stored).is_err()
+    !is_utf8(stored)
 }
 
 /// Like [`write_member`], for the most common kind: a short key, and escaped text or a number of at most a block. Returns
@@ -401,7 +401,7 @@ fn json(value: &[u8], out: &mut Vec<u8>) -> bool {
         out.extend_from_slice(value);
         return false;
     }
-    if std::str::from_utf8(value).is_err() {
+    if !is_utf8(value) {
         out.push(b'"');
         escape_into(value, out);
         out.push(b'"');
@@ -410,9 +410,8 @@ fn json(value: &[u8], out: &mut Vec<u8>) -> bool {
     let start = out.len();
     out.extend_from_slice(value);
     for byte in &mut out[start..] {
-        if matches!(*byte, b'\n' | b'\r') {
-            *byte = b' ';
-        }
+        // The compiler vectorises only a store without a condition.
+        *byte = if matches!(*byte, b'\n' | b'\r') { b' ' } else { *byte };
     }
     false
 }
