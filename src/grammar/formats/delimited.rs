@@ -70,8 +70,8 @@ pub(super) fn dashes(f: &mut LineScanner, at: usize) -> bool {
         // An empty message leaves no space after the last dash.
         let dash = dash
             .or_else(|| Some(at + f.line.get(at..)?.strip_suffix(b" -").filter(|_| !f.has_level())?.len()));
-        if !f.has_level()
-            && let Some(word) = level_at(f.line, at)
+        let first_word = if f.has_level() { None } else { level_at(f.line, at) };
+        if let Some(word) = first_word
             && let colon = if word.case == LetterCase::Upper { f.skip(word.end) } else { word.end }
             && matches!(f.at(colon), Some(b':'))
         {
@@ -79,8 +79,7 @@ pub(super) fn dashes(f: &mut LineScanner, at: usize) -> bool {
             return after_level_colon(f, "python", colon + 1);
         }
         // ZooKeeper's layout: `TIME - LEVEL [thread] - text`.
-        if !f.has_level()
-            && let Some(word) = level_at(f.line, at)
+        if let Some(word) = first_word
             && let group = f.skip(word.end)
             && matches!(f.at(group), Some(b'[' | b'('))
             && (word.case == LetterCase::Upper && f.at(group) == Some(b'[')

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use crate::event::envelope::SENDER_LABEL;
 use crate::event::{Nanos, Origin, OutputStream, SharedOrigin, Wrapping, json};
+use crate::lexer::short_text::{leading_digits, lossy_str};
 
 const MARK: &str = "\x1emcpp\x1f";
 const SEPARATOR: u8 = 0x1f;
@@ -60,8 +61,8 @@ impl UnwrappedPrefix<'_> {
     }
 
     pub(super) fn parse(line: &[u8]) -> Option<UnwrappedPrefix<'_>> {
-        let mut parts = line.strip_prefix(MARK.as_bytes())?.splitn(3, |byte| *byte == SEPARATOR);
-        let time = std::str::from_utf8(parts.next()?).ok()?.parse().ok()?;
+        let (time, rest) = split_time(line.strip_prefix(MARK.as_bytes())?)?;
+        let mut parts = rest.splitn(2, |byte| *byte == SEPARATOR);
         let stream = match parts.next()? {
             b"stdout" => OutputStream::Stdout,
             b"stderr" => OutputStream::Stderr,
@@ -75,13 +76,9 @@ impl UnwrappedPrefix<'_> {
     /// Builds the origin from its text. A line without a deployment has that of `default`.
     pub(super) fn to_origin(text: &[u8], default: &Origin) -> Arc<SharedOrigin> {
         let (text, writer) = text.split_at(memchr::memrchr(WRITER_MARK, text).unwrap_or(text.len()));
-        let mut parts = text.split(|byte| *byte == SEPARATOR);
-        let mut next = || {
-            parts
-                .next()
-                .filter(|part| !part.is_empty())
-                .map(|part| String::from_utf8_lossy(part).into_owned())
-        };
+        let mut parts = text.splitn(4, |byte| *byte == SEPARATOR);
+        let mut next =
+            || parts.next().filter(|part| !part.is_empty()).map(|part| lossy_str(part).into_owned());
         let origin = Origin { deployment: next(), template: next(), container: next(), ..Origin::default() };
         let envelope = next().filter(|envelope| json::is_object(envelope.as_bytes())).unwrap_or_default();
         let mut origin = if origin.deployment.is_some() { origin } else { default.clone() };
@@ -96,5 +93,37 @@ impl UnwrappedPrefix<'_> {
             wrapping: Some(Wrapping::Export),
             ..SharedOrigin::default()
         })
+    }
+}
+
+/// The time at the start of a text, and the rest after its separator. `str::parse` takes several times as long.
+fn split_time(text: &[u8]) -> Option<(Nanos, &[u8])> {
+    let unsigned = text.strip_prefix(b"-").unwrap_or(text);
+    let (digits, rest) = unsigned.split_at(leading_digits(unsigned));
+    // Nineteen digits cannot overflow.
+    if !(1..=19).contains(&digits.len()) {
+        return None;
+    }
+
+    let size = i128::from(digits.iter().fold(0, |size: u64, digit| size * 10 + u64::from(digit - b'0')));
+    let time = if unsigned.len() < text.len() { -size } else { size };
+    Some((time.try_into().ok()?, rest.strip_prefix(&[SEPARATOR])?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_time_is_read_back() {
+        for time in [Nanos::MIN, -1, 0, 1_773_111_600_123_456_789, Nanos::MAX] {
+            let mut line = Vec::new();
+            UnwrappedPrefix::write(time, b"stdout", Default::default(), b"", 0, &mut line);
+            assert_eq!(UnwrappedPrefix::parse(&line).map(|prefix| prefix.time), Some(time));
+        }
+
+        for text in ["\x1f", "-\x1f", "1x\x1f", "9223372036854775808\x1f", "99999999999999999999\x1f"] {
+            assert_eq!(split_time(text.as_bytes()), None, "{text:?}");
+        }
     }
 }

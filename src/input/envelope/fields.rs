@@ -9,7 +9,13 @@ use std::fmt;
 
 use crate::lexer::escape::{escape_into, unescape_into};
 use crate::lexer::json::{self, JsonType};
-use crate::lexer::short_text::{find_backslash, leading_string_bytes};
+use crate::lexer::short_text::find_string_stop;
+
+/// Up to this many keys, a comparison of each one's length is faster than a binary search.
+const MAX_SCANNED_MEMBERS: usize = 16;
+
+/// A record has room for this many members at first. Most need no more.
+const USUAL_MEMBERS: usize = 12;
 
 /// A JSON value.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -40,9 +46,9 @@ pub(crate) struct Initials(u128);
 impl Initials {
     #[inline]
     pub fn of(name: &str) -> Initials {
-        let letters = name.bytes().take(4).take_while(|byte| *byte != b'.');
-        let word = letters.fold(0, |word: u32, byte| word << 8 | u32::from(byte | 0x20));
-        Initials(1 << (word.wrapping_mul(0x9e37_79b1) >> 25))
+        let letters = name.bytes().take(6).take_while(|byte| *byte != b'.');
+        let word = letters.fold(0, |word: u64, byte| word << 8 | u64::from(byte | 0x20));
+        Initials(1 << (word.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 57))
     }
 
     pub fn add(&mut self, other: Initials) {
@@ -133,6 +139,7 @@ impl fmt::Display for Value<'_> {
     }
 }
 
+#[inline]
 fn write_string(text: &str, out: &mut Vec<u8>) {
     out.push(b'"');
     escape_into(text.as_bytes(), out);
@@ -154,6 +161,11 @@ pub(crate) fn write_object<'m>(members: impl Iterator<Item = (&'m str, &'m Value
 }
 
 impl<'a> Fields<'a> {
+    /// An empty record with room for the usual number of members.
+    pub fn for_record() -> Fields<'a> {
+        Fields { members: Vec::with_capacity(USUAL_MEMBERS), initials: Initials::default() }
+    }
+
     /// Parses a text that is one object.
     pub fn parse(text: &'a str) -> Option<Fields<'a>> {
         if let Value::Object(fields) = Value::parse(text)? { Some(fields) } else { None }
@@ -199,7 +211,10 @@ impl<'a> Fields<'a> {
 
     #[inline]
     fn position(&self, key: &str) -> Option<usize> {
-        self.initials.meets(Initials::of(key)).then(|| self.search(key).ok())?
+        if self.members.len() <= MAX_SCANNED_MEMBERS {
+            return self.members.iter().position(|(other, _)| other == key);
+        }
+        self.search(key).ok()
     }
 
     fn search(&self, key: &str) -> Result<usize, usize> {
@@ -243,10 +258,18 @@ impl<'a> Fields<'a> {
 
     /// A field's value, unless it is null.
     pub fn get(&self, name: &str) -> Option<&Value<'a>> {
-        self.members.iter().find_map(|(key, value)| match after_key(name, key)? {
-            "" => Some(value).filter(|value| !matches!(value, Value::Null)),
-            rest => value.as_object()?.get(rest),
-        })
+        for (key, value) in &self.members {
+            let found = match (after_key(name, key), value) {
+                (None, _) | (_, Value::Null) => None,
+                (Some(""), _) => Some(value),
+                (Some(rest), Value::Object(inner)) => inner.get(rest),
+                _ => None,
+            };
+            if found.is_some() {
+                return found;
+            }
+        }
+        None
     }
 
     /// Removes a field, and the objects that it leaves empty. Returns the value that [`Fields::get`] finds.
@@ -310,8 +333,15 @@ pub(crate) fn starts_with_key(name: &str, key: &str) -> bool {
 #[inline(always)]
 fn after_key<'n>(name: &'n str, key: &str) -> Option<&'n str> {
     let (head, rest) = name.as_bytes().split_at_checked(key.len())?;
-    let is_match = matches!(rest, [] | [b'.', ..]) && head.eq_ignore_ascii_case(key.as_bytes());
+    let is_match = matches!(rest, [] | [b'.', ..]) && is_same_name(head, key.as_bytes());
     is_match.then(|| name.get(key.len() + 1..).unwrap_or_default())
+}
+
+/// Most keys differ in their first letter, or else have the name's case.
+#[inline(always)]
+fn is_same_name(a: &[u8], b: &[u8]) -> bool {
+    let initial = |name: &[u8]| name.first().map(|letter| letter | 0x20);
+    initial(a) == initial(b) && (a == b || a.eq_ignore_ascii_case(b))
 }
 
 /// Builds the tree in one pass, from the tokens of [`json`].
@@ -336,7 +366,8 @@ impl<'a> TreeParser<'a> {
         }
         if self.skip(b'{') {
             let depth = depth.checked_sub(1)?;
-            let members = self.list(b'}', |parser| {
+            let room = if depth + 1 == json::MAX_DEPTH { USUAL_MEMBERS } else { 0 };
+            let members = self.list(b'}', Vec::with_capacity(room), |parser| {
                 let key = parser.skip(b'"').then(|| parser.rest_of_string())??;
                 Some((key, parser.skip(b':').then(|| parser.value(depth))??))
             })?;
@@ -344,7 +375,7 @@ impl<'a> TreeParser<'a> {
         }
         if self.skip(b'[') {
             let depth = depth.checked_sub(1)?;
-            return self.list(b']', |parser| parser.value(depth)).map(Value::Array);
+            return self.list(b']', Vec::new(), |parser| parser.value(depth)).map(Value::Array);
         }
 
         let (end, kind) = json::value(self.text.as_bytes(), self.at, 0)?;
@@ -356,8 +387,12 @@ impl<'a> TreeParser<'a> {
         })
     }
 
-    fn list<T>(&mut self, end: u8, mut item: impl FnMut(&mut Self) -> Option<T>) -> Option<Vec<T>> {
-        let mut items = Vec::new();
+    fn list<T>(
+        &mut self,
+        end: u8,
+        mut items: Vec<T>,
+        mut item: impl FnMut(&mut Self) -> Option<T>,
+    ) -> Option<Vec<T>> {
         while !self.skip(end) {
             if !items.is_empty() && !self.skip(b',') {
                 return None;
@@ -370,20 +405,15 @@ impl<'a> TreeParser<'a> {
     /// Reads the string whose opening quote was the last byte.
     #[inline(always)]
     fn rest_of_string(&mut self) -> Option<Cow<'a, str>> {
-        let rest = &self.text[self.at..];
-        if let Some(length) = rest.as_bytes().first_chunk().map(leading_string_bytes)
-            && rest.as_bytes().get(length) == Some(&b'"')
-        {
-            self.at += length + 1;
-            return Some(rest[..length].into());
+        let start = self.at;
+        let stop = find_string_stop(self.text.as_bytes(), start)?;
+        if self.text.as_bytes()[stop] == b'"' {
+            self.at = stop + 1;
+            return Some(self.text[start..stop].into());
         }
 
-        let end = json::string(self.text.as_bytes(), self.at - 1)?;
-        let stored = &self.text[std::mem::replace(&mut self.at, end)..end - 1];
-        if find_backslash(stored.as_bytes()).is_none() {
-            return Some(stored.into());
-        }
-
+        self.at = json::string(self.text.as_bytes(), start - 1)?;
+        let stored = &self.text[start..self.at - 1];
         let mut plain = Vec::with_capacity(stored.len() + 32);
         unescape_into(stored.as_bytes(), &mut plain);
         String::from_utf8(plain).ok().map(Cow::Owned)

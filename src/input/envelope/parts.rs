@@ -60,11 +60,17 @@ fn flatten(fields: &mut Fields<'_>, layout: &EnvelopeLayout) {
     layout.inside.iter().for_each(|name| lift(fields, name));
 
     // Elasticsearch indexes a text a second time under this name.
-    let is_copy = |key: &&str| key.strip_suffix(".keyword").is_some_and(|text| fields.get(text).is_some());
-    let copies = Vec::from_iter(fields.iter().map(|(key, _)| key).filter(is_copy).map(str::to_owned));
-    fields.retain(|key, value| {
-        !copies.iter().any(|copy| copy == key) && !value.as_str().is_some_and(|text| layout.is_missing(text))
-    });
+    let mut copies = Vec::new();
+    for (key, _) in fields.iter() {
+        if key.strip_suffix(".keyword").is_some_and(|text| fields.get(text).is_some()) {
+            copies.push(key.to_owned());
+        }
+    }
+    for key in copies {
+        fields.take_member(&key);
+    }
+
+    fields.retain(|_, value| !value.as_str().is_some_and(|text| layout.is_missing(text)));
 }
 
 /// Replaces an object by its members.

@@ -10,6 +10,7 @@ use super::fields::{Fields, Value};
 use crate::event::escape::unescape_into;
 use crate::event::json::{self, JsonMember, JsonType};
 use crate::grammar::formats::{FieldValue, ParsedLine, logfmt};
+use crate::lexer::short_text::lossy_str;
 
 /// The depth up to which members are searched.
 const MAX_DEPTH: usize = 6;
@@ -127,11 +128,11 @@ pub(crate) fn prefix_shape(record: &[u8], line: &FoundLine) -> impl Iterator<Ite
 
 /// The texts that a JSON or logfmt record has under these names. An object or a number is its own text.
 pub(crate) fn select<'a>(record: &'a str, names: &'a [impl AsRef<str>]) -> Fields<'a> {
-    let mut selected = Fields::default();
     if names.is_empty() {
-        return selected;
+        return Fields::default();
     }
 
+    let mut selected = Fields::for_record();
     if !record.starts_with('{') {
         for (key, found) in pairs(record.as_bytes()).into_iter().rev() {
             if let Some(name) = names.iter().find(|name| name.as_ref() == key) {
@@ -186,7 +187,7 @@ fn select_members<'a>(
 
 /// The text of one field.
 pub(crate) fn text_of(record: &[u8], name: &str) -> Option<String> {
-    Some(select(&String::from_utf8_lossy(record), &[name]).member(name)?.as_str()?.to_owned())
+    Some(select(&lossy_str(record), &[name]).member(name)?.as_str()?.to_owned())
 }
 
 /// All fields of a record, also the nested ones, with their dotted names.

@@ -168,7 +168,7 @@ impl SampledForm {
         let [server, container, stream] = [Part::Server, Part::Container, Part::Stream]
             .map(|part| find_path(listed.unwrap_or(&CATALOG.unlisted), part, has));
         let server = named.server.clone().or(server);
-        let stream = stream.or_else(|| find_stream(&records).filter(|_| !lines.is_empty()));
+        let stream = if lines.is_empty() { stream } else { stream.or_else(|| find_stream(&records)) };
 
         let description = describe(&lines, [("time", &time), ("level", &level), ("server", &server)])?;
         if lines.is_empty() {

@@ -131,7 +131,7 @@ fn is_header(cells: &[Cow<'_, str>], names: &[String]) -> bool {
 }
 
 fn to_fields<'a>(names: &'a [String], cells: &'a [Cow<'_, str>], form: &Form) -> Fields<'a> {
-    let mut fields = Fields::default();
+    let mut fields = Fields::for_record();
     for (name, cell) in names.iter().zip(cells).filter(|(_, cell)| !form.layout.is_missing(cell)) {
         let text = Value::text(unguarded(cell));
         let grouped = form

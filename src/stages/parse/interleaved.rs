@@ -33,16 +33,21 @@ pub(super) fn has_ended(record: &OpenRecordState, batch: &Batch, now: Nanos) -> 
         return true;
     }
 
-    // The histories of several containers are printed side by side, and their times then say nothing about each other.
-    let times_of =
-        |rows: &[Row]| Vec::from_iter(rows.iter().map(|row| row.timestamp).filter(|time| *time != NO_TIME));
-    let after = times_of(later);
+    let (Some(first), Some(last)) = (times_of(later).next(), times_of(later).next_back()) else {
+        return false;
+    };
     let is_file = batch.partition.identity == Identity::File;
     let quiet_time = if is_file { QUIET_TIME } else { QUIET_TIME_IN_PIPE };
-    let own = own_time(record).filter(|_| is_file && record.lines == 1);
-    let start = own.into_iter().chain(after.first().copied()).min();
-    times_of(rows).is_sorted()
-        && start.zip(after.last()).is_some_and(|(start, last)| last.saturating_sub(start) > quiet_time)
+    let is_long_ago = |time: Nanos| last.saturating_sub(time) > quiet_time;
+    let is_quiet =
+        is_long_ago(first) || is_file && record.lines == 1 && own_time(record).is_some_and(is_long_ago);
+
+    // The histories of several containers are printed side by side, and their times then say nothing about each other.
+    is_quiet && times_of(rows).is_sorted()
+}
+
+fn times_of(rows: &[Row]) -> impl DoubleEndedIterator<Item = Nanos> {
+    rows.iter().map(|row| row.timestamp).filter(|time| *time != NO_TIME)
 }
 
 /// The time of an open record, taken for UTC if it has no zone.

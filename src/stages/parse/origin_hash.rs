@@ -5,7 +5,7 @@ use crate::event::{Origin, SharedOrigin, Wrapping};
 
 /// Hashes an origin. The hash is stable across runs.
 pub fn origin_hash(origin: &Origin) -> u64 {
-    let mut text = Vec::with_capacity(96);
+    let mut text = Vec::with_capacity(192);
     for part in [&origin.deployment, &origin.template, &origin.container, &origin.image] {
         text.extend_from_slice(part.as_deref().unwrap_or("").as_bytes());
         text.push(0);

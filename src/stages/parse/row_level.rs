@@ -6,6 +6,7 @@ use crate::event::{Batch, Cell, Field, Level, RecordField, RowFlags, Span, json}
 use crate::grammar::formats::{self, ParsedLine, logfmt, own_level};
 use crate::grammar::python_rich;
 use crate::lexer::ansi;
+use crate::lexer::short_text::split_lines;
 use crate::stages::fields::record_fields;
 
 /// A record whose key starts so reports an error of its own, whatever its message quotes.
@@ -13,17 +14,18 @@ const ERROR_KEYS: [&str; 5] = ["err", "exc", "exit", "stack", "traceback"];
 
 /// The worst level of the records that a text of several lines would give as a plain log, apart from the first.
 pub(super) fn of_later_records(text: &[u8]) -> Option<Level> {
-    memchr::memchr(b'\n', text)?;
     later_levels(text).into_iter().flatten().max()
 }
 
 fn later_levels(text: &[u8]) -> Vec<Option<Level>> {
+    if memchr::memchr(b'\n', text).is_none() {
+        return Vec::new();
+    }
     let mut plain = Vec::new();
     ansi::strip_into(text, &mut plain);
 
     let mut parsed = ParsedLine::default();
-    let mut lines =
-        plain.split(|byte| *byte == b'\n').map(|line| line.strip_suffix(b"\r").unwrap_or(line)).peekable();
+    let mut lines = split_lines(&plain).map(|line| line.strip_suffix(b"\r").unwrap_or(line)).peekable();
     let levels = std::iter::from_fn(|| {
         let first = lines.next()?;
         let mut state = ContinuationState::begin(first);
@@ -107,7 +109,7 @@ fn of_whole_line(text: &[u8]) -> Option<Level> {
     }
 
     let mut line = Vec::new();
-    ansi::strip_into(text.split(|byte| *byte == b'\n').next()?, &mut line);
+    ansi::strip_into(split_lines(text).next()?, &mut line);
     if let Some(header) = python_rich::parse_header(&line) {
         return header.level;
     }

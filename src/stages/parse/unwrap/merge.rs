@@ -276,8 +276,12 @@ fn keep_message_as_field(batch: &mut Batch, outer: &mut Row, envelope: &str) {
 /// Gives both rows the fields of both. A name that both have keeps its value in each, and in the envelope the line's
 /// other value gets the prefix `log_`.
 fn merge_fields(batch: &mut Batch, outer: &mut Row, line: &mut Row, kept_level: Option<RecordField>) {
-    let mut of_outer = Vec::from_iter(batch.record_fields(outer).iter().copied().chain(kept_level));
-    let mut of_line = batch.record_fields(line).to_vec();
+    let room = usize::from(outer.fields_len) + usize::from(line.fields_len) + 1;
+    let mut of_outer = Vec::with_capacity(room);
+    of_outer.extend_from_slice(batch.record_fields(outer));
+    of_outer.extend(kept_level);
+    let mut of_line = Vec::with_capacity(room);
+    of_line.extend_from_slice(batch.record_fields(line));
     let own_count = of_outer.len();
     let line_count = of_line.len();
 

@@ -12,6 +12,7 @@ use crate::grammar::formats::own_level;
 use crate::input::envelope::place::LinePlace;
 use crate::input::envelope::sampled_form::SampledForm;
 use crate::input::envelope::unwrapper::{OriginNames, Unwrapper};
+use crate::lexer::short_text::lossy_str;
 
 /// Leaves room in a batch for the origins that later stages add.
 const MAX_ORIGINS: usize = 60_000;
@@ -85,7 +86,7 @@ impl Splitter {
         layout: u16,
     ) -> Option<Arc<SharedOrigin>> {
         let row = batch.rows[at];
-        let envelope = to_text(batch.text.plain(row.raw, &mut Vec::new()));
+        let envelope = lossy_str(batch.text.plain(row.raw, &mut Vec::new())).into_owned();
         let previous = self.previous.take();
 
         let own = batch.origins[usize::from(row.origin)].clone();
@@ -160,10 +161,6 @@ impl Splitter {
         self.servers.entry(key).or_insert(server.clone());
         server
     }
-}
-
-fn to_text(row: &[u8]) -> String {
-    simdutf8::basic::from_utf8(row).map_or_else(|_| String::from_utf8_lossy(row).into_owned(), str::to_owned)
 }
 
 fn set_origin(batch: &mut Batch, at: usize, origin: Arc<SharedOrigin>) {
