@@ -29,9 +29,11 @@ use crate::stages::watch::StepList;
 use super::{Map, Stage, StageKind};
 
 mod chosen_values;
+mod clean_fields;
 mod open_keys;
 
 use chosen_values::{BatchValues, ChosenValues, Replacement};
+use clean_fields::CleanFields;
 use open_keys::{MAX_KEY_RECORDS, OpenKeys};
 
 /// A record with more keys gets a full search, which costs less than finding the key at each hit.
@@ -285,6 +287,8 @@ impl Redact {
             found: Vec::new(),
             secrets: Vec::new(),
             masked: 0,
+            finds: 0,
+            clean_fields: CleanFields::default(),
             chosen,
             row: 0,
             key_records,
@@ -348,6 +352,9 @@ struct Redactor<'a> {
     /// The unescaped secrets masked in the current event.
     secrets: Vec<Vec<u8>>,
     masked: u64,
+    /// The number of searches that have found something, even if it was left for `chosen`.
+    finds: u64,
+    clean_fields: CleanFields,
     /// The current event.
     row: usize,
     /// These are replaced afterwards, also if they are secrets.
@@ -375,14 +382,8 @@ impl Redactor<'_> {
         }
         let is_covered = |pair: &RecordField| matches!(pair.value, Cell::Text(span) | Cell::Json(span) if r.raw.contains(span) & r.raw.contains(pair.key));
         let is_clean = !suspicious && batch.pairs[pairs.clone()].iter().all(is_covered);
-        for pair in pairs.clone().take_while(|_| !is_clean) {
-            let RecordField { key, value } = batch.pairs[pair];
-            let clean = self.covered(r.raw, key) && !suspicious;
-            let secret = !clean && self.is_secret_field(batch, batch.pairs[pair]);
-            if !self.covered(r.raw, key) {
-                self.search(batch, key);
-            }
-            batch.pairs[pair].value = self.redact_value(batch, r.raw, value, secret);
+        if !is_clean {
+            self.redact_fields(batch, r.raw, pairs.clone(), suspicious);
         }
         for cell in cells.iter_mut() {
             let secret = cell
@@ -397,6 +398,7 @@ impl Redactor<'_> {
         if self.secrets.is_empty() {
             return;
         }
+        self.clean_fields.clear();
         self.mask_copies(batch, row, cells);
         for pair in pairs {
             batch.pairs[pair].value = text_if_invalid_json(batch, batch.pairs[pair].value);
@@ -405,6 +407,31 @@ impl Redactor<'_> {
             let new = text_if_invalid_json(batch, cell.cell);
             if new != cell.cell {
                 batch.set(row, cell.field, new);
+            }
+        }
+    }
+
+    /// Masks a record's own fields. `is_suspicious` is whether the prefilter has matched its text.
+    fn redact_fields(&mut self, batch: &mut Batch, raw: Span, pairs: Range<usize>, is_suspicious: bool) {
+        for at in pairs.clone() {
+            let field = batch.pairs[at];
+            let place = pairs.end - 1 - at;
+            let is_outside = matches!(field.value, Cell::Text(span) | Cell::Json(span) if !raw.contains(span))
+                && !raw.contains(field.key);
+            if is_outside && self.clean_fields.has(&batch.text, place, field) {
+                continue;
+            }
+
+            let finds = self.finds;
+            let is_key_searched = self.covered(raw, field.key);
+            let is_secret = (is_suspicious || !is_key_searched) && self.is_secret_field(batch, field);
+            if !is_key_searched {
+                self.search(batch, field.key);
+            }
+            batch.pairs[at].value = self.redact_value(batch, raw, field.value, is_secret);
+
+            if is_outside && self.finds == finds {
+                self.clean_fields.insert(place, field);
             }
         }
     }
@@ -476,6 +503,7 @@ impl Redactor<'_> {
         if self.found.is_empty() {
             return;
         }
+        self.finds += 1;
         let text = batch.text.stored(span);
         self.found.retain(|found| {
             !(self.chosen.contains(self.row, &found.plain) && is_whole_word(text, &found.stored))

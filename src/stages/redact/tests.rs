@@ -514,3 +514,28 @@ fn cells_and_pairs_are_masked_in_their_line_and_nothing_else() {
         assert_eq!(alive(&batch), [masked]);
     }
 }
+
+#[test]
+fn a_field_beside_the_line_is_masked_whatever_the_rows_before_it_had_in_its_place() {
+    let envelopes = [
+        (r#"{"note":"hunter22"}"#, "hunter22"),
+        (r#"{"note":"hunter22"}"#, "hunter22"),
+        (r#"{"password":"hunter22"}"#, "********"),
+        (r#"{"password":"hunter22"}"#, "********"),
+        (r#"{"note":"all quiet"}"#, "all quiet"),
+        (r#"{"note":"pwd=ab12c"}"#, "pwd=*****"),
+    ];
+    let mut batch = batch(&["x"; 6]);
+    for (row, (envelope, _)) in envelopes.iter().enumerate() {
+        let fields = batch.store_members(envelope.as_bytes());
+        batch.rows[row].fields_start = batch.pairs.len() as u32;
+        batch.rows[row].fields_len = 1;
+        batch.pairs.extend(fields);
+    }
+
+    apply(&redact(json!({})), &mut batch);
+
+    for (field, (_, expected)) in batch.pairs.iter().zip(envelopes) {
+        assert_eq!(batch.cell_value(field.value), crate::event::Value::Escaped(expected.as_bytes()));
+    }
+}
