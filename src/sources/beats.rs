@@ -111,7 +111,8 @@ impl Beats {
 impl StreamProtocol for Beats {
     fn receive<'a>(&'a self, connection: &'a mut Connection<'_>) -> BoxFuture<'a, Result<(), Refusal>> {
         Box::pin(async move {
-            let (server, client) = (connection.server, connection.to_client());
+            let server = connection.server;
+            let client = connection.to_client();
             connection.keepalive = ack(0);
 
             while let Some(message) =

@@ -1,8 +1,11 @@
 //! The `journald` source, with `journalctl` and files that systemd has written.
 
+use std::process::Command;
+
 use serde_json::json;
 
 use crate::harness::journal::Journal;
+use crate::harness::peers::succeed;
 use crate::harness::source_run::SourceRun;
 use crate::harness::{export, mcpp, write_file};
 
@@ -73,6 +76,26 @@ fn a_vacuumed_cursor_is_a_gap_and_costs_no_further_entry() {
     once().assert_code(1).assert_stderr_contains("gap in the journal");
     once().assert_code(0);
     assert_eq!(messages(&run), "one three");
+}
+
+/// Only a running journald leaves a hole, when it vacuums a file between two others. So a script hides the entries.
+#[test]
+#[ignore = "needs journal"]
+fn a_hole_after_the_cursor_is_a_gap() {
+    let (run, mut journal) = prepare();
+    let dir = run.dir.path();
+    let script = "#!/bin/sh\n/usr/bin/journalctl \"$@\" | awk -v RS= -v ORS='\\n\\n' '!/MESSAGE=hidden/'\n";
+    let script = write_file(dir, "script", script);
+    succeed(Command::new("install").arg("-D").arg(script).arg(dir.join("bin/journalctl")));
+    let path = format!("{}/bin:/usr/bin:/bin", dir.display());
+    let once = || run.command().args(["--once", "--strict"]).env("PATH", &path).output();
+
+    journal.write(["MESSAGE=one"]);
+    once().assert_code(0);
+
+    journal.write(["two", "hidden", "hidden", "hidden", "three"].map(|text| format!("MESSAGE={text}")));
+    once().assert_code(1).assert_stderr_contains("its numbers skip 3 entries");
+    assert_eq!(messages(&run), "one two three");
 }
 
 #[test]

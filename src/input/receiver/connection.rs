@@ -237,7 +237,8 @@ impl<'a> Connection<'a> {
         if self.lines.events == 0 {
             return Ok(());
         }
-        let (client, lines) = (self.to_client(), std::mem::take(&mut self.lines));
+        let client = self.to_client();
+        let lines = std::mem::take(&mut self.lines);
         self.server.intake.send_relayed(&client, None, lines, None).await
     }
 }

@@ -4,20 +4,28 @@
 //! |---|---|
 //! | `@` and a [`LineOrigin`] as JSON | The origin of the following lines. Every run of lines starts with one. |
 //! | `T` or `J`, stream, `+` if truncated, time in 16 hex digits, text | An event. After `T` the text is JSON-escaped. |
+//!
+//! The ids of a chunk's events hash these lines, so their form must not change.
 
-use std::io::Write as _;
 use std::sync::Arc;
 
-use crate::event::escape::escape_into;
+use crate::event::escape::{escape_into, unescape_into};
 use crate::event::{
     Batch, EventKey, FlushReason, NO_TIME, Nanos, Origin, OutputStream, Row, RowFlags, SharedOrigin, Span,
     StageState,
 };
 use crate::input::Decoder;
 use crate::input::decode::truncated_len;
+use crate::lexer::literals;
+use crate::lexer::short_text::{BLOCK, lossy_str};
 
 /// The bytes before an event's text.
 const HEADER_LEN: usize = 19;
+
+/// The texts before the two values of an origin's line, and after the last. No JSON string has the second.
+const BEFORE_ORIGIN: &[u8] = br#"@{"origin":"#;
+const BEFORE_ENVELOPE: &[u8] = br#","envelope":""#;
+const AFTER_ENVELOPE: &[u8] = br#""}"#;
 
 /// One event.
 pub(crate) struct Line<'a> {
@@ -30,7 +38,7 @@ pub(crate) struct Line<'a> {
 }
 
 /// An origin with its [envelope](SharedOrigin::envelope).
-#[derive(Clone, Debug, Default, PartialEq, serde::Serialize, serde::Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct LineOrigin {
     pub origin: Origin,
     pub envelope: String,
@@ -51,7 +59,7 @@ pub(crate) const MAX_ENVELOPE_BYTES: usize = 512 << 10;
 /// A sender's name for something, within [`MAX_NAME_BYTES`].
 pub(crate) fn to_name(text: impl AsRef<[u8]>) -> String {
     let text = text.as_ref();
-    String::from_utf8_lossy(&text[..truncated_len(text, MAX_NAME_BYTES)]).into_owned()
+    lossy_str(&text[..truncated_len(text, MAX_NAME_BYTES)]).into_owned()
 }
 
 /// A run of lines under construction.
@@ -59,29 +67,23 @@ pub(crate) fn to_name(text: impl AsRef<[u8]>) -> String {
 pub(crate) struct Lines {
     pub bytes: Vec<u8>,
     pub events: u64,
-    origin: Option<LineOrigin>,
+    last: LineOrigin,
+    /// The JSON of the last origin, without its envelope. It is empty before the first line.
+    last_json: Vec<u8>,
 }
 
 impl Lines {
     /// Appends an event, whose text is truncated to `max_len` bytes.
     pub fn push(&mut self, origin: &LineOrigin, line: &Line<'_>, max_len: usize) {
+        self.set_origin(origin);
+
         let out = &mut self.bytes;
-        if self.origin.as_ref() != Some(origin) {
-            out.push(b'@');
-            serde_json::to_writer(&mut *out, origin).expect("an origin is valid JSON");
-            out.push(b'\n');
-            match &mut self.origin {
-                // Each relayed line has another envelope.
-                Some(last) if last.origin == origin.origin => last.envelope.clone_from(&origin.envelope),
-                last => *last = Some(origin.clone()),
-            }
-        }
         let is_long = line.text.len() > max_len;
         let text = if is_long { &line.text[..truncated_len(line.text, max_len)] } else { line.text };
-        let (kind, cut) =
-            (if line.is_json { 'J' } else { 'T' }, if is_long || line.is_truncated { '+' } else { ' ' });
-        write!(out, "{kind}{}{cut}{:016x}", line.stream as u8, line.time)
-            .expect("writing to a Vec cannot fail");
+        let kind = if line.is_json { b'J' } else { b'T' };
+        let cut = if is_long || line.is_truncated { b'+' } else { b' ' };
+        out.extend_from_slice(&[kind, b'0' + line.stream as u8, cut]);
+        out.extend((0..16).rev().map(|place| b"0123456789abcdef"[(line.time >> (4 * place)) as usize & 15]));
         if line.is_json {
             out.extend_from_slice(text)
         } else {
@@ -89,6 +91,48 @@ impl Lines {
         }
         out.push(b'\n');
         self.events += 1;
+    }
+
+    /// Appends an origin's line, unless it equals the last. Each relayed line may have another envelope.
+    fn set_origin(&mut self, next: &LineOrigin) {
+        if self.last_json.is_empty() || self.last.origin != next.origin {
+            self.last_json = serde_json::to_vec(&next.origin).expect("an origin is valid JSON");
+            self.last.origin.clone_from(&next.origin);
+        } else if self.last.envelope == next.envelope {
+            return;
+        }
+        self.last.envelope.clone_from(&next.envelope);
+
+        for part in [BEFORE_ORIGIN, &self.last_json, BEFORE_ENVELOPE] {
+            self.bytes.extend_from_slice(part);
+        }
+        escape_into(next.envelope.as_bytes(), &mut self.bytes);
+        self.bytes.extend_from_slice(AFTER_ENVELOPE);
+        self.bytes.push(b'\n');
+    }
+}
+
+/// Reads the origins' lines of a batch.
+#[derive(Default)]
+struct OriginReader<'a> {
+    last_json: &'a [u8],
+    /// It has no envelope.
+    last: Arc<SharedOrigin>,
+}
+
+impl<'a> OriginReader<'a> {
+    fn read(&mut self, line: &'a [u8]) -> Option<Arc<SharedOrigin>> {
+        let values = line.strip_prefix(BEFORE_ORIGIN)?.strip_suffix(AFTER_ENVELOPE)?;
+        let (json, rest) = values.split_at(literals::find(values, BEFORE_ENVELOPE)?);
+        if json != self.last_json {
+            self.last = SharedOrigin::with_envelope(serde_json::from_slice(json).ok()?, String::new());
+            self.last_json = json;
+        }
+
+        let mut envelope = Vec::with_capacity(rest.len() + BLOCK);
+        unescape_into(&rest[BEFORE_ENVELOPE.len()..], &mut envelope);
+        let envelope = String::from_utf8(envelope).ok()?;
+        Some(Arc::new(SharedOrigin { envelope, ..SharedOrigin::clone(&self.last) }))
     }
 }
 
@@ -123,12 +167,13 @@ impl Decoder for RelayedDecoder {
     fn decode(&self, state: &mut CurrentOrigin, batch: &mut Batch, mut seq: u64) -> u64 {
         let first = batch.rows.len();
         let (buf, mut start, mut origin) = (batch.text.buf(), 0, None);
+        let mut origins = OriginReader::default();
         for (number, end) in (batch.offset..).zip(memchr::memchr_iter(b'\n', buf)) {
             let at = std::mem::replace(&mut start, end + 1);
             let line = &buf[at..end];
-            if let Some(json) = line.strip_prefix(b"@") {
-                let next: LineOrigin = serde_json::from_slice(json).unwrap_or_default();
-                (state.0, origin) = (SharedOrigin::with_envelope(next.origin, next.envelope), None);
+            if line.starts_with(b"@") {
+                state.0 = origins.read(line).unwrap_or_default();
+                origin = None;
                 continue;
             }
             let origin = *origin.get_or_insert_with(|| {
@@ -167,4 +212,39 @@ impl Decoder for RelayedDecoder {
     }
 
     fn flush(&self, _state: &mut CurrentOrigin, _batch: &mut Batch, _now: Nanos, _end: FlushReason) {}
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    proptest::proptest! {
+        #![proptest_config(crate::lexer::seeded())]
+
+        #[test]
+        fn an_origins_line_is_that_of_serde_json_and_is_read_back(
+            origins in proptest::collection::vec((r#"(a|,"envelope":"|"\}|\\|é){0,2}"#, r#"(\{"a":"(\\"|\\n|é){0,40}"\})?"#), 1..6),
+        ) {
+            let line = Line { text: b"x", is_json: false, is_truncated: false, stream: OutputStream::None, time: 1 };
+            let mut lines = Lines::default();
+            let mut expected = Vec::new();
+            for (name, envelope) in origins {
+                let origin = Origin { labels: vec![(name.clone(), name)], ..Origin::default() };
+                let next = LineOrigin { origin, envelope };
+                lines.push(&next, &line, 10);
+                expected.push(next);
+            }
+            expected.dedup();
+
+            let written = Vec::from_iter(lines.bytes.split(|byte| *byte == b'\n').filter(|line| line.starts_with(b"@")));
+            assert_eq!(written.len(), expected.len());
+            let mut reader = OriginReader::default();
+            for (line, LineOrigin { origin, envelope }) in written.into_iter().zip(expected) {
+                let theirs = [serde_json::to_string(&origin).unwrap(), serde_json::to_string(&envelope).unwrap()];
+                assert_eq!(lossy_str(line), format!(r#"@{{"origin":{},"envelope":{}}}"#, theirs[0], theirs[1]));
+                let read = reader.read(line).unwrap();
+                assert_eq!((&read.origin, &read.envelope), (&origin, &envelope));
+            }
+        }
+    }
 }

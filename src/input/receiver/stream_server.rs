@@ -83,7 +83,8 @@ impl StreamServer {
         let kind = self.kind;
         let name = format!("{kind} {}", self.listener.name);
         let describe = move |slot| -> (_, Arc<dyn DynDecoder>) {
-            let (key, name) = (format!("{kind}/{slot}"), name.clone());
+            let key = format!("{kind}/{slot}");
+            let name = name.clone();
             let partition =
                 PartitionId { key, name, path: None, identity: Identity::Stream, origin: Arc::default() };
             (partition, Arc::new(RelayedDecoder))
@@ -104,7 +105,8 @@ impl StreamServer {
     pub async fn accept(self, listener: TcpListener, shared: &Arc<Shared>) {
         let server = Arc::new(self);
         let mut shutdown = shared.shutdown.clone();
-        let (mut connections, limit) = (JoinSet::new(), connection_limit(MAX_CONNECTIONS));
+        let limit = connection_limit(MAX_CONNECTIONS);
+        let mut connections = JoinSet::new();
         let mut accepted_late = 0;
         let mut has_reached_limit = false;
 

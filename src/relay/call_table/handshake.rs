@@ -59,7 +59,10 @@ impl Call {
 
     /// The revision in the answer to `initialize`, if it is newer than the requested one. A client asks for the newest that it knows.
     pub fn newer_revision(&self, answer: &Message) -> Option<Arc<str>> {
-        let requested = self.peer.version.as_ref().filter(|_| self.method == "initialize")?;
+        if self.method != "initialize" {
+            return None;
+        }
+        let requested = self.peer.version.as_ref()?;
         label(&answer.version).filter(|chosen| chosen > requested)
     }
 

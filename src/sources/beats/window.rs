@@ -12,6 +12,7 @@ use crate::input::envelope::parts::Parts;
 use crate::input::envelope::unwrapper::{OriginNames, Unwrapped, Unwrapper};
 use crate::input::receiver::relayed_lines::{Line, LineOrigin, Lines, MAX_ENVELOPE_BYTES, to_name};
 use crate::input::receiver::{ContentEncoding, Refusal, buffer_limit};
+use crate::lexer::short_text::lossy_str;
 use crate::lexer::timestamp::parse_rfc3339;
 use crate::sources::container_files::pod_origin;
 use crate::telemetry::receive_counters::RECEIVE;
@@ -74,7 +75,7 @@ impl Window {
             stream: OutputStream::None,
             time: NO_TIME,
         };
-        let text = str::from_utf8(json).map_or_else(|_| String::from_utf8_lossy(json), Into::into);
+        let text = lossy_str(json);
         // A refusal would make the client send this event for ever.
         let Some(fields) = Fields::parse(&text) else {
             RECEIVE.not_json.add(1);
@@ -122,10 +123,14 @@ fn to_origin(names: OriginNames<'_>, fields: &Fields<'_>) -> Origin {
         .map(name);
         pod_origin(&namespace, &pod, &uid, &container)
     } else {
-        let file =
-            text("log.file.path").and_then(|path| Path::new(path.rsplit('\\').next()?).file_stem()?.to_str());
+        let file = || Path::new(text("log.file.path")?.rsplit('\\').next()?).file_stem()?.to_str();
         Origin {
-            deployment: names.deployment.as_deref().or(file).or_else(|| text("@metadata.beat")).map(to_name),
+            deployment: names
+                .deployment
+                .as_deref()
+                .or_else(file)
+                .or_else(|| text("@metadata.beat"))
+                .map(to_name),
             template: names.template.as_deref().map(to_name),
             container: names.container.as_deref().map(to_name),
             labels: vec![(SENDER_LABEL.to_owned(), [name("host.name"), name("log.file.path")].join(":"))],

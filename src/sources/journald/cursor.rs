@@ -6,6 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::event::Nanos;
+use crate::lexer::literals;
 
 /// The saved position.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -18,7 +19,7 @@ pub(super) struct JournalPosition {
 
 /// The part that identifies an entry. journald numbers it again when it moves it from memory to the disk.
 pub(super) fn entry_of(cursor: &str) -> &str {
-    cursor.find(";b=").map_or(cursor, |at| &cursor[at..])
+    literals::find(cursor.as_bytes(), b";b=").map_or(cursor, |at| &cursor[at..])
 }
 
 /// The number of entries between two, if they are in one sequence and in this order.

@@ -7,6 +7,7 @@
 use std::ops::Range;
 
 use crate::event::Nanos;
+use crate::lexer::short_text::{append_prefix, find_any};
 
 const WHOLE: u8 = b'\n';
 const TRUNCATED: u8 = b'+';
@@ -23,8 +24,21 @@ const MAX_FIELDS: usize = 4096;
 
 /// Whether a field can have this name.
 pub(super) fn is_name(name: &[u8]) -> bool {
-    (1..=MAX_NAME_LEN).contains(&name.len())
-        && name.iter().all(|byte| matches!(byte, b'A'..=b'Z' | b'0'..=b'9' | b'_'))
+    (1..=MAX_NAME_LEN).contains(&name.len()) && name_len(name) == name.len()
+}
+
+/// The number of leading bytes that a name may have.
+fn name_len(text: &[u8]) -> usize {
+    static IS_IN_NAME: [bool; 256] = {
+        let mut table = [false; 256];
+        let mut byte = 0;
+        while byte < table.len() {
+            table[byte] = matches!(byte as u8, b'A'..=b'Z' | b'0'..=b'9' | b'_');
+            byte += 1;
+        }
+        table
+    };
+    text.iter().position(|byte| !IS_IN_NAME[usize::from(*byte)]).unwrap_or(text.len())
 }
 
 /// The part of a field that the next byte belongs to.
@@ -92,7 +106,7 @@ impl EntryReader {
                     self.place = Place::Name;
                     1
                 }
-                Place::Text => self.keep(&piece[..memchr::memchr(b'\n', piece).unwrap_or(piece.len())]),
+                Place::Text => self.keep(&piece[..find_any(piece, [b'\n']).unwrap_or(piece.len())]),
                 Place::Length { value, bytes_read } => {
                     let value = value | u64::from(first) << (8 * bytes_read);
                     self.place = if bytes_read == 7 {
@@ -116,13 +130,17 @@ impl EntryReader {
 
     /// Returns the number of bytes that belong to the name and its separator.
     fn read_name(&mut self, piece: &[u8]) -> Result<usize, NoExport> {
-        let end = memchr::memchr2(b'=', b'\n', piece);
-        self.record.extend_from_slice(&piece[..end.unwrap_or(piece.len())]);
+        let end = name_len(piece);
+        append_prefix(piece, end, &mut self.record);
         let name = &self.record[self.start..];
-        if !is_name(name) || self.fields == MAX_FIELDS {
+        if !(1..=MAX_NAME_LEN).contains(&name.len()) || self.fields == MAX_FIELDS {
             return Err(NoExport);
         }
-        let Some(end) = end else { return Ok(piece.len()) };
+        match piece.get(end) {
+            None => return Ok(end),
+            Some(b'=' | b'\n') => {}
+            Some(_) => return Err(NoExport),
+        }
 
         let is_message = name == b"MESSAGE" && !self.has_message;
         self.record.extend_from_slice(b"=\0\0\0\0");
@@ -152,7 +170,7 @@ pub(super) fn fields(bytes: &[u8]) -> impl Iterator<Item = (&[u8], Range<usize>)
     let mut at = 0;
     std::iter::from_fn(move || {
         let rest = bytes.get(at..).filter(|rest| !matches!(rest, [WHOLE | TRUNCATED, ..]))?;
-        let name = &rest[..memchr::memchr(b'=', rest)?];
+        let name = &rest[..find_any(rest, [b'='])?];
         let start = at + name.len() + 5;
         at = start + u32::from_le_bytes(*rest[name.len() + 1..].first_chunk()?) as usize;
         Some((name, start..at))

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 use tokio::io::AsyncReadExt as _;
+use tokio::process::ChildStdout;
 use tokio::time::{sleep, timeout};
 
 use super::cursor::{JournalPosition, count_between, entry_of};
@@ -22,10 +23,11 @@ use crate::telemetry::read_counters::GapCause;
 
 const NAME: &str = "the journal";
 
-/// The capacity of a pipe.
-const READ_SIZE: usize = 64 << 10;
+/// The usual capacity of a pipe, and the one that the follower asks for.
+const USUAL_PIPE_SIZE: usize = 64 << 10;
+const PIPE_SIZE: usize = 512 << 10;
 
-/// journalctl writes each entry by itself. After a short read, this pause lets some gather.
+/// journalctl writes each entry by itself. After a short read, this pause for each usual capacity lets some gather.
 const GATHER_TIME: Duration = Duration::from_millis(1);
 
 /// How often an idle follower looks at its directory.
@@ -69,6 +71,15 @@ pub(super) async fn run(
         follower.sender.last_read().report_unread(NAME, UnreadText::Unknown);
     }
     Ok(())
+}
+
+/// Returns the pipe's capacity, which the system may limit.
+fn enlarge_pipe(output: &ChildStdout) -> usize {
+    #[cfg(target_os = "linux")]
+    if rustix::pipe::fcntl_setpipe_size(output, PIPE_SIZE).is_ok() {
+        return PIPE_SIZE;
+    }
+    USUAL_PIPE_SIZE
 }
 
 impl Follower {
@@ -160,7 +171,7 @@ impl Follower {
         self.sender.ready();
 
         let mut reader = EntryReader::new(self.max_line_bytes);
-        let mut buffer = vec![0; READ_SIZE];
+        let mut buffer = vec![0; enlarge_pipe(&output)];
         let mut idle = IdleTimer::new(self.mode.live, Instant::now());
         idle.reset(Instant::now());
         loop {
@@ -186,9 +197,9 @@ impl Follower {
                 return Ok(());
             }
             idle.reset(Instant::now());
-            if length < READ_SIZE / 4 {
+            if length < buffer.len() / 4 {
                 self.has_backlog = false;
-                sleep(GATHER_TIME).await;
+                sleep(GATHER_TIME * (buffer.len() / USUAL_PIPE_SIZE) as u32).await;
             }
         }
 
