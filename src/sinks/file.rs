@@ -402,13 +402,11 @@ impl FileSink {
         self.lock().as_mut().map_or(Ok(()), |current| self.retain(current)).map_err(|cause| self.error(cause))
     }
 
-    /// Waits for the compressor, and syncs the file.
-    fn finish(&self) -> Result<(), SendError> {
+    fn wait_for_compressor(&self) {
         let compressor = self.lock().as_mut().and_then(|current| current.compressor.take());
         if let Some(compressor) = compressor {
             drop(compressor.join());
         }
-        self.sync()
     }
 
     /// Writes a chunk, rotating and skipping duplicates as needed. Returns the number of frames completed and any
@@ -663,7 +661,10 @@ impl Sink for FileSink {
     }
 
     fn close(&self) -> BoxFuture<'_, Result<(), SendError>> {
-        Box::pin(async move { self.finish() })
+        Box::pin(async move {
+            self.wait_for_compressor();
+            self.sync()
+        })
     }
 
     fn save(&self) -> Option<Value> {

@@ -67,6 +67,18 @@ fn kills_double_no_event_although_the_files_exceed_the_open_ones() {
 }
 
 #[test]
+fn files_that_were_closed_for_others_are_synced_later() {
+    let log = String::from_iter((0..100).map(|number| line(2, &number.to_string(), number)));
+    let forwarder = Forwarder::new(json!({ "file": { "path": "out/{app}.json" } }), &log);
+
+    // Eight files stay open.
+    let output = forwarder.once().max_open_files(128).failpoint("closed-file-synced", 92).output();
+
+    output.assert_aborted_at("closed-file-synced");
+    assert_eq!(files(&forwarder).len(), 100);
+}
+
+#[test]
 fn retention_spans_the_sinks_own_files_of_all_days() {
     for limit in [json!({ "max_age": "60h" }), json!({ "max_total_size": "20B" })] {
         let log = String::from_iter((1..5).map(|day| line(day, "shop", day)));

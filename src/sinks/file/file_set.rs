@@ -4,9 +4,10 @@
 //! * The sink writes and removes only [its own files](super::created_files).
 //! * The checkpoint has the lengths of the files that were used last, and its time. After a kill, any other file that has
 //!   changed since then is searched whole for the ids to skip.
+//! * A closed file is synced with the open ones, before the next checkpoint. It may be closed many times until then.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, Metadata};
+use std::fs::{self, File, Metadata};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -26,6 +27,7 @@ use crate::event::{BoxFuture, Event, FieldDemand, NO_TIME, SECOND, Schema, unix_
 use crate::lexer::percent::encode_unless;
 use crate::output::{Chunk, ChunkOrigin, ChunkResult, Frame, FrameResult, Rejection, SendError, Sink};
 use crate::sorting::{IntoMap as _, SharedSort as _};
+use crate::telemetry::failpoint;
 use crate::text::dated_name::DatedName;
 use crate::text::template::check_fields;
 
@@ -58,6 +60,8 @@ pub(super) struct FileSet {
     /// The length of the folder in the setting.
     folder_len: usize,
     state: Mutex<SetState>,
+    /// Held during a sync, so that another does not end before a file that the first has taken is durable.
+    syncing: Mutex<()>,
     /// Set once a missing field was logged.
     warned: OnceLock<()>,
 }
@@ -67,6 +71,8 @@ struct SetState {
     created: CreatedFiles,
     /// The files that were used last, and those that await replayed events.
     recent: BTreeMap<String, RecentFile>,
+    /// The files that were closed after a write, and not synced since.
+    unsynced: BTreeSet<PathBuf>,
     retention_due: Option<Instant>,
     /// When the last write ended, or the sink was opened, in seconds since 1970.
     written_until: i64,
@@ -104,12 +110,8 @@ impl RecentFile {
         }
     }
 
-    fn close(&mut self) -> Result<(), SendError> {
-        let Some(sink) = self.sink() else { return Ok(()) };
-        sink.finish()?;
-        let awaits_replay = sink.lock().as_ref().is_some_and(|current| !current.skip.is_empty());
-        self.output = RecentOutput::Closed { saved: sink.save(), awaits_replay };
-        Ok(())
+    fn awaits_replay(&self) -> bool {
+        matches!(self.output, RecentOutput::Closed { awaits_replay: true, .. })
     }
 }
 
@@ -118,25 +120,32 @@ impl SetState {
         self.recent.get(name)?.sink()
     }
 
+    fn close(&mut self, name: &str) {
+        let Some(file) = self.recent.get_mut(name) else { return };
+        let Some(sink) = file.sink() else { return };
+        sink.wait_for_compressor();
+
+        if sink.lock().as_ref().is_some_and(|current| current.regular && current.dirty) {
+            self.unsynced.insert(sink.path.clone());
+        }
+        let awaits_replay = sink.lock().as_ref().is_some_and(|current| !current.skip.is_empty());
+        file.output = RecentOutput::Closed { saved: sink.save(), awaits_replay };
+    }
+
     /// Closes and forgets the file that was used longest ago, if the limit is reached.
-    fn make_room(&mut self) -> Result<(), SendError> {
-        let awaits_replay =
-            |file: &RecentFile| matches!(file.output, RecentOutput::Closed { awaits_replay: true, .. });
-        let counted = Vec::from_iter(self.recent.iter_mut().filter(|(_, file)| !awaits_replay(file)));
+    fn make_room(&mut self) {
+        let counted = Vec::from_iter(self.recent.iter().filter(|(_, file)| !file.awaits_replay()));
         let limit = rlimit::getrlimit(rlimit::Resource::NOFILE).map_or(1024, |(soft, _)| soft);
         if (counted.len() as u64) < MAX_OPEN_FILES.min(limit / SHARE_OF_LIMIT) {
-            return Ok(());
+            return;
         }
 
-        let Some((name, oldest)) = counted.into_iter().min_by_key(|(_, file)| file.used_at) else {
-            return Ok(());
-        };
-        oldest.close()?;
-        if !awaits_replay(oldest) {
-            let name = name.clone();
-            self.recent.remove(&name);
+        let Some((oldest, _)) = counted.into_iter().min_by_key(|(_, file)| file.used_at) else { return };
+        let oldest = oldest.clone();
+        self.close(&oldest);
+        if !self.recent[&oldest].awaits_replay() {
+            self.recent.remove(&oldest);
         }
-        Ok(())
     }
 }
 
@@ -185,7 +194,15 @@ impl FileSet {
         super::check_retention(&settings.rotate, name.has_dates(), given, diags);
 
         let folder = given.dir.join(&settings.path[..folder_len]);
-        Some(FileSet { model, name, folder, folder_len, state: Mutex::default(), warned: OnceLock::new() })
+        Some(FileSet {
+            model,
+            name,
+            folder,
+            folder_len,
+            state: Mutex::default(),
+            syncing: Mutex::default(),
+            warned: OnceLock::new(),
+        })
     }
 
     fn lock(&self) -> MutexGuard<'_, SetState> {
@@ -230,7 +247,7 @@ impl FileSet {
     ) -> Result<&'s mut RecentFile, SendError> {
         if state.open_sink(name).is_none() {
             let saved = state.recent.get(name).map_or(saved, RecentFile::save);
-            state.make_room()?;
+            state.make_room();
 
             let mut sink = FileSink::new(self.model.settings.clone(), self.model.line.clone(), &self.folder);
             sink.path = self.folder.join(name);
@@ -330,7 +347,30 @@ impl FileSet {
 
         let file = self.use_file(state, name, None)?;
         file.sink().map_or(Ok(()), FileSink::apply_retention)?;
-        if !was_open || file.used_at.elapsed() > IDLE_TIME { file.close() } else { Ok(()) }
+        if !was_open || file.used_at.elapsed() > IDLE_TIME {
+            state.close(name);
+        }
+        Ok(())
+    }
+
+    /// Syncs a closed file, unless another program has removed it or taken it over.
+    fn sync_closed(&self, path: PathBuf) -> Result<(), SendError> {
+        self.lock().unsynced.remove(&path);
+        let synced = File::open(&path).and_then(|file| file.sync_data());
+        failpoint::point("closed-file-synced");
+        match synced {
+            Err(cause)
+                if !matches!(
+                    cause.kind(),
+                    ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::PermissionDenied
+                ) =>
+            {
+                let destination = path.display().to_string();
+                self.lock().unsynced.insert(path);
+                Err(SendError::Unreachable { destination, cause })
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Applies the limits to all files together, except the open ones, and forgets the names that have no file.
@@ -459,7 +499,8 @@ impl Sink for FileSet {
                 .resume_point(&name, saved.unwrap_or(&Value::Null))
                 .map_err(|cause| self.error_at(&name, cause))?;
             if point.is_some() {
-                self.use_file(&mut state, &name, point)?.close()?;
+                self.use_file(&mut state, &name, point)?;
+                state.close(&name);
             }
         }
         state.written_until = unix_now() / SECOND;
@@ -503,7 +544,11 @@ impl Sink for FileSet {
     }
 
     fn close(&self) -> BoxFuture<'_, Result<(), SendError>> {
-        Box::pin(async { self.lock().recent.values_mut().try_for_each(RecentFile::close) })
+        Box::pin(async {
+            let names = Vec::from_iter(self.lock().recent.keys().cloned());
+            names.iter().for_each(|name| self.lock().close(name));
+            self.sync()
+        })
     }
 
     fn save(&self) -> Option<Value> {
@@ -513,8 +558,14 @@ impl Sink for FileSet {
     }
 
     fn sync(&self) -> Result<(), SendError> {
-        // Writes continue between two files.
+        let _syncing = self.syncing.lock().unwrap_or_else(PoisonError::into_inner);
+
+        // The lock is released after each file, so that writes continue.
         let names = Vec::from_iter(self.lock().recent.keys().cloned());
-        names.iter().try_for_each(|name| self.lock().open_sink(name).map_or(Ok(()), FileSink::sync))
+        names.iter().try_for_each(|name| self.lock().open_sink(name).map_or(Ok(()), FileSink::sync))?;
+
+        // These include any file that was closed meanwhile.
+        let closed = self.lock().unsynced.clone();
+        closed.into_iter().try_for_each(|path| self.sync_closed(path))
     }
 }
