@@ -54,6 +54,14 @@ pub struct Plan {
     pub watch: StepWatch,
 }
 
+impl Plan {
+    /// Whether a stage may make many events of one record.
+    pub fn multiplies_events(&self) -> bool {
+        let mut stages = self.stages.iter().chain(self.branches.iter().flat_map(|branch| &branch.stages));
+        stages.any(|planned| planned.schema.unnested)
+    }
+}
+
 /// A source of a plan.
 pub struct PlannedSource {
     /// Its name in the file.

@@ -71,6 +71,7 @@ fn start(
     context: Option<DownstreamContext>,
 ) -> Result<Supervisor<'_>, StartError> {
     plan.watch.start();
+    let multiplies_events = plan.multiplies_events();
     if options.dry_run {
         options.data_dir = None;
         let wrap = |b: Branch| Branch { sink: dry_run::wrap(&b.name, b.sink), ..b };
@@ -187,6 +188,7 @@ fn start(
     let barrier = Arc::new(StartupBarrier::new(shared.clone(), plan.sources.len() as u64 + 1));
     let root_sender =
         SourceSender::new(senders, inline_lane, plan.run.batch_memory(), saved.partitions, barrier)
+            .with_multiplier(multiplies_events)
             .with_progress(shared.progress.clone())
             .with_backlog_limit(options.backlog_limit.clone())
             .with_date_test(if options.is_view { None } else { Some(has_own_date) })

@@ -256,6 +256,12 @@ impl SourceSender {
         }
     }
 
+    /// Keeps all batches small, if a stage may make many events of one.
+    pub fn with_multiplier(self, has_multiplier: bool) -> SourceSender {
+        self.shared.budget.has_multiplier.store(has_multiplier, Ordering::Relaxed);
+        self
+    }
+
     /// Lets the sources count in `progress`.
     pub fn with_progress(mut self, progress: Arc<Progress>) -> SourceSender {
         self.progress = progress;

@@ -7,7 +7,7 @@
 //! * For a time-ordered merge the reserve is unlimited, because the merge needs a batch of every partition.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -24,6 +24,9 @@ const LINE_OVERHEAD: usize = 384;
 
 /// The expansion assumed without a batch or a preview: that of lines of three bytes.
 const INITIAL_EXPANSION: usize = LINE_OVERHEAD / 3;
+
+/// The least expansion assumed if a stage multiplies events. The lines that it multiplies may follow any others.
+const MULTIPLIED_EXPANSION: usize = 128;
 
 /// The memory that a partition's batches take, in bytes per permit of their input.
 #[derive(Debug)]
@@ -63,26 +66,43 @@ pub(super) struct Budget {
     is_merged: bool,
     /// Permits of the largest batch.
     max_batch: usize,
+    /// Whether a stage may make many events of one.
+    pub(super) has_multiplier: AtomicBool,
 }
 
 impl Budget {
     pub(super) fn new(bytes: usize, is_merged: bool) -> Budget {
         let half = (bytes / 2 / BYTES_PER_PERMIT).clamp(BATCHES_PER_HALF, u32::MAX as usize >> 3);
         let [shared, reserve] = [half; 2].map(|permits| Arc::new(Semaphore::new(permits)));
-        Budget { shared, reserve, is_merged, max_batch: half / BATCHES_PER_HALF }
+        Budget {
+            shared,
+            reserve,
+            is_merged,
+            max_batch: half / BATCHES_PER_HALF,
+            has_multiplier: false.into(),
+        }
+    }
+
+    /// The expansion to assume for a partition's next batch.
+    fn expect(&self, expansion: &Expansion) -> usize {
+        if self.has_multiplier.load(Ordering::Relaxed) {
+            expansion.get().max(MULTIPLIED_EXPANSION * BYTES_PER_PERMIT)
+        } else {
+            expansion.get()
+        }
     }
 
     /// Input bytes of a batch, if `partitions` share the budget.
     pub(super) fn batch_size(&self, partitions: usize, expansion: &Expansion) -> usize {
         let least = if self.is_merged { 0 } else { MIN_BATCH_PERMITS };
         let permits = (self.reserve.available_permits() / partitions.max(1)).max(least).min(self.max_batch);
-        let size = permits.saturating_mul(BYTES_PER_PERMIT * BYTES_PER_PERMIT) / expansion.get();
+        let size = permits.saturating_mul(BYTES_PER_PERMIT * BYTES_PER_PERMIT) / self.expect(expansion);
         size.clamp(MIN_BATCH_BYTES, MAX_BATCH_BYTES)
     }
 
     /// The permits to reserve for `size` bytes of input.
     pub(super) fn estimate(&self, size: usize, expansion: &Expansion) -> u32 {
-        let memory = size.saturating_mul(expansion.get()) / BYTES_PER_PERMIT;
+        let memory = size.saturating_mul(self.expect(expansion)) / BYTES_PER_PERMIT;
         memory.div_ceil(BYTES_PER_PERMIT).clamp(1, self.max_batch) as u32
     }
 

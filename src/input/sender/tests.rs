@@ -68,6 +68,18 @@ fn encoded_batches_stay_within_the_budget() {
 }
 
 #[test]
+fn with_a_multiplying_stage_the_budget_holds_lines_that_suddenly_expand() {
+    let budget = 48 << 20;
+    let (sender, _batches) = sender(budget, false);
+    let partition = open(&sender.with_multiplier(true), "a");
+    read(&partition, 1);
+
+    let size = partition.batch_size();
+    let read_ahead = Vec::from_iter(std::iter::from_fn(|| partition.try_acquire(size)));
+    assert!((1 << 20..=budget).contains(&(read_ahead.len() * size * 100)));
+}
+
+#[test]
 fn preview_sizes_only_the_first_batch() {
     let (sender, _batches) = sender(48 << 20, false);
     let [long, short] = ["long", "short"].map(|name| open(&sender, name));
