@@ -311,7 +311,10 @@ fn add_lines(
     lines: &mut ExternalSort,
 ) -> Result<(), DownloadError> {
     file.rewind()?;
-    let damaged = |cause: io::Error| unreadable(url, format!("it is damaged: {cause}"));
+    let damaged = |cause: io::Error| match cause.kind() {
+        io::ErrorKind::OutOfMemory => unreadable(url, cause.to_string()),
+        _ => unreadable(url, format!("it is damaged: {cause}")),
+    };
     let (mut reader, mut line) = (BufReader::new(decode_stream(file).map_err(damaged)?), Vec::new());
     while (&mut reader).take(MAX_LINE_BYTES).read_until(b'\n', &mut line).map_err(damaged)? > 0 {
         if !line.ends_with(b"\n") {

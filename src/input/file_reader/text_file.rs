@@ -291,7 +291,7 @@ fn with_decoder(
     let raw = Cursor::new(head).chain(raw);
     Ok(match form {
         FileFormat::Encoded(encoding) => {
-            (Box::new(ArrayReader::new(Decompressor::new(encoding, raw))), Some(encoding))
+            (Box::new(ArrayReader::new(Decompressor::new(encoding, raw, None))), Some(encoding))
         }
         FileFormat::Plain | FileFormat::Unknown => (Box::new(raw), None),
     })

@@ -80,13 +80,13 @@ impl Printer {
     pub fn print(&mut self, draft: &[u8], time: Nanos, width: Option<usize>, out: &mut Vec<u8>) {
         let Some(draft) = Draft::decode(draft) else { return };
         let mut columns = self.write_time(time, out);
-        if draft.kind != label::NONE {
-            let at = self.names.add_bytes(draft.kind, draft.name, draft.template);
-            if let Some(name) = self.names.get(at) {
-                let padding = self.names.width.saturating_sub(name.short.width());
-                styled(out, self.colour, &[name.colour], name.short.as_bytes());
-                pad(out, padding + 1);
-            }
+        let at =
+            (draft.kind != label::NONE).then(|| self.names.add_bytes(draft.kind, draft.name, draft.template));
+        self.names.update();
+        if let Some(name) = at.and_then(|at| self.names.get(at)) {
+            let padding = self.names.width.saturating_sub(name.short.width());
+            styled(out, self.colour, &[name.colour], name.short.as_bytes());
+            pad(out, padding + 1);
         }
         if self.names.width > 0 {
             if draft.kind == label::NONE {

@@ -47,22 +47,31 @@ pub(super) struct KnownNames {
     known: FxHashMap<String, usize>,
     names: Vec<ShortName>,
     last: usize,
+    /// Whether names were added since the short ones were made unique.
+    has_new_names: bool,
     /// Width of the widest short name.
     pub(super) width: usize,
 }
 
 impl KnownNames {
-    /// Registers a name and returns its index. Any short name may change as a result.
+    /// Registers a name and returns its index. Any short name may change at the next [`KnownNames::update`].
     #[inline]
     pub(super) fn add_bytes(&mut self, kind: u8, full: &[u8], template: &[u8]) -> usize {
         if self.names.get(self.last).is_some_and(|name| name.full.as_bytes() == full && name.kind == kind) {
             return self.last;
         }
         let [full, template] = [full, template].map(|name| std::str::from_utf8(name).unwrap_or_default());
-        self.add(kind, full, template)
+        self.insert(kind, full, template)
     }
 
+    /// Registers a name, and makes the short names unique.
     fn add(&mut self, kind: u8, full: &str, template: &str) -> usize {
+        let at = self.insert(kind, full, template);
+        self.update();
+        at
+    }
+
+    fn insert(&mut self, kind: u8, full: &str, template: &str) -> usize {
         if let Some(&at) = self.known.get(full) {
             self.last = at;
             return at;
@@ -79,19 +88,30 @@ impl KnownNames {
         let hash = BuildHasherDefault::<rustc_hash::FxHasher>::default().hash_one(full);
         // The low bits of this hash are poorly distributed.
         let colour = COLOURS[(hash >> 32) as usize % COLOURS.len()];
-        self.names.truncate(MAX_NAMES);
+        if self.names.len() >= MAX_NAMES {
+            self.update();
+            self.names.truncate(MAX_NAMES);
+        }
         let at = self.names.len();
         let short = elide_middle(&base);
         self.names.push(ShortName { kind, full: full.to_owned(), base, is_alias, short, colour });
         self.last = at;
         if at < MAX_NAMES {
             self.known.insert(full.to_owned(), at);
-            self.disambiguate();
-            self.width = self.shown_width();
+            self.has_new_names = true;
         } else {
             self.width = self.width.max(self.names[at].short.width());
         }
         at
+    }
+
+    /// Makes the short names unique. This takes a pass over all, so it is done once for many new ones.
+    #[inline]
+    pub(super) fn update(&mut self) {
+        if std::mem::take(&mut self.has_new_names) {
+            self.disambiguate();
+            self.width = self.shown_width();
+        }
     }
 
     /// The name at an index; `None` while the name column is hidden.

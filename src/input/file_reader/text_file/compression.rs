@@ -19,6 +19,9 @@ const XZ: &[u8] = b"\xfd7zXZ\0";
 /// The memory that an xz stream may ask for. `xz -9` needs a quarter of it.
 const MAX_XZ_MEMORY: u64 = 256 << 20;
 
+/// The library's error for a window above 128 MiB, as `zstd --long=28` writes it.
+const ZSTD_WINDOW_TOO_LARGE: &str = "Frame requires too much memory for decoding";
+
 /// Byte order marks of UTF-16.
 const BOM_LE: &[u8] = &[0xff, 0xfe];
 const BOM_BE: &[u8] = &[0xfe, 0xff];
@@ -26,8 +29,9 @@ const BOM_BE: &[u8] = &[0xfe, 0xff];
 /// Number of leading bytes used to detect the encoding.
 pub(super) const SNIFF_BYTES: usize = 512;
 
-/// Bytes read at a time.
+/// Bytes read at a time. Many small files may be open at once, so each gets a buffer of its own size.
 const READ_SIZE: usize = 32 * 1024;
+const MIN_READ_SIZE: usize = 1024;
 
 /// How a file's text is encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,8 +137,11 @@ pub(super) enum Decompressor<R: Read> {
 }
 
 impl<R: Read> Decompressor<R> {
-    pub(super) fn new(encoding: TextEncoding, raw: R) -> Decompressor<R> {
-        let buffered = |raw| BufReader::with_capacity(READ_SIZE, raw);
+    /// `size` is that of the input so far, if it is known.
+    pub(super) fn new(encoding: TextEncoding, raw: R, size: Option<u64>) -> Decompressor<R> {
+        let capacity =
+            size.map_or(READ_SIZE, |size| size.clamp(MIN_READ_SIZE as u64, READ_SIZE as u64) as usize);
+        let buffered = |raw| BufReader::with_capacity(capacity, raw);
         match encoding {
             TextEncoding::Array => Decompressor::Plain(raw),
             TextEncoding::Gzip => Decompressor::Gzip(Box::new(CompressedMembers::Between(buffered(raw)))),
@@ -190,12 +197,24 @@ impl<R: Read> Read for Decompressor<R> {
         match self {
             Decompressor::Plain(raw) => raw.read(buf),
             Decompressor::Gzip(members) => members.read(buf),
-            Decompressor::Zstd(members) => members.read(buf),
+            Decompressor::Zstd(members) => members.read(buf).map_err(|error| {
+                if error.to_string() == ZSTD_WINDOW_TOO_LARGE {
+                    beyond_limit("zstd -dc --long=31")
+                } else {
+                    error
+                }
+            }),
             Decompressor::Xz(members) => members.read(buf),
             Decompressor::Bzip2(members) => members.read(buf),
             Decompressor::Utf16(text) => text.read(buf),
         }
     }
+}
+
+/// The error for a sound file whose decoder needs too much memory.
+fn beyond_limit(command: &str) -> io::Error {
+    let message = format!("its compression needs more memory than mcpp allows; unpack it with `{command}`");
+    io::Error::new(io::ErrorKind::OutOfMemory, message)
 }
 
 /// A decoder of one gzip member, zstd frame, or stream of xz or bzip2.
@@ -281,6 +300,7 @@ impl<R: Read> Read for XzMember<R> {
                 Ok(status) => self.has_ended = status == Status::StreamEnd,
                 // The next call repeats the error.
                 Err(_) if written > 0 => {}
+                Err(liblzma::stream::Error::MemLimit) => return Err(beyond_limit("xz -dc")),
                 Err(error) => return Err(io::Error::new(io::ErrorKind::InvalidData, error)),
             }
             if written > 0 || self.has_ended {

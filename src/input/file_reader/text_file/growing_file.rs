@@ -25,6 +25,9 @@ use crate::telemetry::Progress;
 /// Bytes decoded in advance, to find out whether EOF is near.
 const READ_AHEAD: usize = 64 * 1024;
 
+/// A file up to this size is decoded at once, because its text takes less memory than a decoder.
+const SMALL_FILE: u64 = 4096;
+
 /// Number of leading decoded bytes that are cached: enough for a fingerprint.
 const HEAD_LEN: usize = 1024;
 
@@ -286,7 +289,11 @@ impl GrowingFile {
                 (self.at_end, self.corrupt_since) = (true, Some(Instant::now()));
                 self.count_damage();
                 let path = self.path.display();
-                tracing::warn!(%path, %cause, "compressed file is damaged; reading stops at the damaged data");
+                if cause.kind() == io::ErrorKind::OutOfMemory {
+                    tracing::warn!("cannot read {path}: {cause}");
+                } else {
+                    tracing::warn!(%path, %cause, "compressed file is damaged; reading stops at the damaged data");
+                }
             }
         }
         Ok(())
@@ -296,6 +303,9 @@ impl GrowingFile {
     fn fill(&mut self, min_len: usize) -> io::Result<()> {
         let mut buffered = std::mem::take(&mut self.buffered);
         let result = self.decode(min_len.saturating_sub(buffered.len()), &mut buffered);
+        if self.at_end {
+            buffered.shrink_to_fit();
+        }
         self.buffered = buffered;
         result
     }
@@ -370,7 +380,8 @@ impl GrowingFile {
     pub(super) fn head(&mut self, limit: usize) -> io::Result<Vec<u8>> {
         self.comparing = true;
         if self.at == 0 {
-            self.fill(limit.max(self.buffered.len()))?;
+            let is_small = self.file.metadata()?.len() <= SMALL_FILE;
+            self.fill(limit.max(if is_small { READ_AHEAD } else { 0 }))?;
             return Ok(self.buffered[..limit.min(self.buffered.len())].to_vec());
         }
         if limit <= self.head.len() || self.at_end && self.head.len() < HEAD_LEN {
@@ -422,7 +433,7 @@ pub(super) fn peek(file: &Arc<File>, encoding: TextEncoding, limit: usize) -> Ve
 
 fn reader(file: &Arc<File>, encoding: TextEncoding, at: u64) -> ArrayReader<Decompressor<GrowingBytes>> {
     let bytes = GrowingBytes { file: file.clone(), at, before: Vec::new() };
-    ArrayReader::new(Decompressor::new(encoding, bytes))
+    ArrayReader::new(Decompressor::new(encoding, bytes, file.metadata().ok().map(|metadata| metadata.len())))
 }
 
 /// Total length of the complete lines.
