@@ -574,3 +574,63 @@ fn rotated_logs_as_xz_and_bzip2_are_read_in_order_and_a_cut_one_fails() {
         read("cut.log").assert_code(1);
     }
 }
+
+#[test]
+fn a_file_that_needs_too_much_memory_to_unpack_is_not_called_damaged() {
+    // Both headers ask for a window of 1 GiB.
+    let zstd = b"\x28\xb5\x2f\xfd\x00\xa0\x39\x00\x00INFO 1\n".to_vec();
+    let block = b"\x02\x00\x21\x01\x24\x00\x00\x00";
+    let mut checksum = flate2::Crc::new();
+    checksum.update(block);
+    let xz = [
+        &b"\xfd7zXZ\0\0\0\xff\x12\xd9\x41"[..],
+        block,
+        &checksum.sum().to_le_bytes(),
+        b"\x01\x00\x06INFO 1\n",
+    ]
+    .concat();
+
+    for (bytes, remedy) in [(zstd, "unpack it with `zstd -dc --long=31`"), (xz, "unpack it with `xz -dc`")] {
+        let dir = test_dir();
+        let output = mcpp(["logs", &write_file(dir.path(), "a.log", bytes)]).output();
+        let output = output.assert_code(1).assert_stderr_contains(remedy);
+        assert!(!output.stderr.contains("damaged"), "{}", output.stderr);
+    }
+}
+
+#[test]
+fn a_serious_row_does_not_vanish_in_a_harmless_record() {
+    let listed = |level: &str, text: &str| {
+        let resource = json!({ "labels": { "container_name": "shop" } });
+        json!({ "insertId": "a", "logName": "projects/p/logs/a", "resource": resource, "severity": level, "timestamp": "2026-03-10T04:00:00Z", "textPayload": text })
+    };
+    let unlisted = |level: &str, text: &str| json!({ "at": 1773111600, "level": level, "log": text });
+
+    for row in [listed as fn(&str, &str) -> Value, unlisted] {
+        for (first, records) in [("INFO", 14), ("CRITICAL", 13)] {
+            let mut rows = vec![row("INFO", "2026-03-10 04:00:00,000 - shop - INFO - stored"); 12];
+            rows.push(row(first, &format!("2026-03-10 04:00:00,000 - shop - {first} - connecting")));
+            rows.push(row("CRITICAL", "Caused by: java.io.IOException: disk is full"));
+            let log = String::from_iter(rows.iter().map(|row| format!("{row}\n")));
+
+            let report = run_on(&log, &["analyze", "--format=json"]).json_document();
+            assert_eq!(json!([report["records"], report["levels"]["FATAL"]]), json!([records, 1]), "{log}");
+        }
+    }
+}
+
+#[test]
+fn a_crash_stays_whole_if_a_service_marks_its_rows_by_their_words() {
+    let lines =
+        ["/app/a.js:3", "throw new Error('boom');", "^", "Error: boom", "    at main (/app/a.js:3:7)"];
+    let row = |text: &str| {
+        let level = if text.contains("Error") { "ERROR" } else { "INFO" };
+        json!({ "insertId": "a", "logName": "projects/p/logs/a", "severity": level, "timestamp": "2026-03-10T04:00:00Z", "textPayload": text })
+    };
+    let log = String::from_iter(lines.map(|text| format!("{}\n", row(text))));
+
+    let found = run_on(&log, &["logs", "--format=json"]).json();
+
+    assert_eq!(found.len(), 1, "{found:?}");
+    assert_eq!(found[0]["level"], "ERROR");
+}

@@ -187,7 +187,22 @@ impl ContinuationState {
     ///
     /// `immediate`: the line followed without delay, or the delay is unknown. `first_line` parses the record's first
     /// line.
-    pub fn joins(&mut self, line: &[u8], immediate: bool, mut first_line: impl FnMut() -> FirstLine) -> bool {
+    #[inline(always)]
+    pub fn joins(&mut self, line: &[u8], immediate: bool, first_line: impl FnMut() -> FirstLine) -> bool {
+        // Most lines start with a date, and follow a record of one line.
+        let is_dated = matches!(line.first(), Some(b'1'..=b'9')) && !may_have_prefix(line);
+        if is_dated && self.server == 0 && self.depth == 0 && self.ends_before(false) {
+            return false;
+        }
+        self.joins_by_rules(line, immediate, first_line)
+    }
+
+    fn joins_by_rules(
+        &mut self,
+        line: &[u8],
+        immediate: bool,
+        mut first_line: impl FnMut() -> FirstLine,
+    ) -> bool {
         if self.kind == RecordClass::Complete || self.kind == RecordClass::Node && self.phase == Phase::Ended
         {
             return false;

@@ -30,8 +30,8 @@ use super::state::{MAX_SLOTS, OpenRecordState, ParseState, StreamState};
 use super::{Parse, interleaved};
 use crate::event::NO_TIME;
 use crate::event::{
-    Batch, Cell, Column, DropReason, Field, FileLead, FlushReason, Identity, Levels, Nanos, OutputStream,
-    Row, RowFlags, SharedOrigin, Span, Text, escape,
+    Batch, Cell, Column, DropReason, Field, FileLead, FlushReason, Identity, Level, Levels, Nanos,
+    OutputStream, Row, RowFlags, SharedOrigin, Span, Text, escape,
 };
 use crate::grammar::formats;
 use crate::grammar::formats::ParsedLine;
@@ -295,7 +295,15 @@ impl<'a> MultilineBatch<'a> {
         let text_continues =
             line.continues(self.parse, &mut self.scratch.open[slot], &mut self.scratch.first_line);
         let open = &self.scratch.open[slot];
-        let link = if text_continues || row.origin != 0 { self.link(open, &line) } else { RowLink::Unknown };
+        let may_belong = text_continues
+            || row.origin != 0 && (self.batch.origin(row).wrapping.is_some() || self.may_await_frames(slot));
+        let link = if !may_belong {
+            RowLink::Unknown
+        } else if text_continues && self.would_hide_level(open, &line) {
+            RowLink::Apart
+        } else {
+            self.link(open, &line)
+        };
         let decision = JoinFacts {
             open_lines: if open.live { open.line_count() } else { 0 },
             is_full: open.bytes + row.raw.len() + 1 > self.parse.max_record || open.records >= MAX_LINES,
@@ -334,6 +342,24 @@ impl<'a> MultilineBatch<'a> {
         if ends_record && self.scratch.open[slot].live {
             self.close(slot);
         }
+    }
+
+    /// Whether a row that its service has marked as serious would vanish in a record whose header has a harmless level. A
+    /// crash without a header is an error anyway.
+    fn would_hide_level(&self, open: &OpenRecord, line: &NextLine<'_>) -> bool {
+        if line.row.origin == 0
+            || is_blank(line.view)
+            || !row_link::is_more_serious(self.first_origin(open), self.batch.origin(line.row))
+        {
+            return false;
+        }
+
+        let (stored, is_escaped) = match &open.buffered {
+            Some(held) => (&held.pieces[0][..held.first_len as usize], held.escaped),
+            None => (line.text.stored(open.row.raw), open.row.raw.is_escaped()),
+        };
+        let header = formats::own_level(&plain_view(stored, is_escaped, true, &mut Vec::new()));
+        header.is_some_and(|(level, _)| level < Level::Warn)
     }
 
     /// What is known about a line and the open record, apart from the rules for text.
@@ -790,7 +816,7 @@ impl MultilineBatch<'_> {
         let Some(origin) = origin else { return 0 };
         let origins = &mut self.batch.origins;
         let same = |o: &Arc<SharedOrigin>| {
-            o.origin == origin.origin && o.envelope == origin.envelope && o.wrapping == origin.wrapping
+            o.wrapping == origin.wrapping && o.envelope == origin.envelope && o.origin == origin.origin
         };
         let at = match origins.iter().position(same) {
             Some(at) => at,

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use crate::event::envelope::{CONTINUATION, FURTHER_LINE, text_members};
 use crate::event::json::{self, JsonType};
-use crate::event::{Nanos, SECOND, SharedOrigin, Wrapping};
-use crate::grammar::formats::{LineTime, parse_time};
+use crate::event::{Level, Nanos, SECOND, SharedOrigin, Wrapping};
+use crate::grammar::formats::{LineTime, own_level, parse_time};
 use crate::grammar::key_aliases::{KeyRole, role};
 use crate::input::envelope::place::pairs_of;
 
@@ -28,7 +28,7 @@ pub(super) enum RowLink {
     Unknown,
     /// A service has stored them as one row with one level.
     SameRow,
-    /// They have different writers.
+    /// They have different writers, or the record would hide the level of the line's row.
     Apart,
     /// The line is blank, and the record has all fields of its row.
     SameFields,
@@ -67,6 +67,16 @@ impl RowLink {
 /// Whether a row would lose a field by joining the record that has the origin `first`.
 pub(super) fn has_own_fields(first: Option<&SharedOrigin>, own: &SharedOrigin) -> bool {
     RowLink::between(first, own, true) == RowLink::OwnFields
+}
+
+/// Whether a service has marked a row as a warning or worse, and as more serious than the row with the origin `first`.
+pub(super) fn is_more_serious(first: Option<&SharedOrigin>, own: &SharedOrigin) -> bool {
+    let level_of = |origin: &SharedOrigin| match origin.wrapping? {
+        Wrapping::Inferred { level: Some(level), .. } => Some(level),
+        _ => Some(own_level(origin.envelope.as_bytes())?.0),
+    };
+    let level = level_of(own);
+    level >= Some(Level::Warn) && level > first.and_then(level_of)
 }
 
 /// Whether a line is the second or a later one of an export's row.

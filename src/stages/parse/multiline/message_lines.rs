@@ -19,11 +19,16 @@ impl MultilineBatch<'_> {
     /// Whether a line that starts a record may yet turn out to continue an exception's message.
     #[inline(always)]
     pub(super) fn may_continue_message(&self, slot: usize, line: &NextLine<'_>) -> bool {
+        self.may_await_frames(slot) && self.follows_exception(slot, line)
+    }
+
+    /// Rules out most open records, without a look at their text.
+    #[inline(always)]
+    pub(super) fn may_await_frames(&self, slot: usize) -> bool {
         let open = &self.scratch.open[slot];
-        let is_possible = open.live
+        open.live
             && (open.state.as_ref().is_some_and(|state| state.may_await_frames())
-                || !self.state.slots[slot].undecided.is_empty());
-        is_possible && self.follows_exception(slot, line)
+                || !self.state.slots[slot].undecided.is_empty())
     }
 
     #[inline(never)]
