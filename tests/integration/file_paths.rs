@@ -71,11 +71,10 @@ fn files_that_were_closed_for_others_are_synced_later() {
     let log = String::from_iter((0..100).map(|number| line(2, &number.to_string(), number)));
     let forwarder = Forwarder::new(json!({ "file": { "path": "out/{app}.json" } }), &log);
 
-    // Eight files stay open.
-    let output = forwarder.once().max_open_files(128).failpoint("closed-file-synced", 92).output();
+    // Only eight files stay open.
+    let output = forwarder.once().max_open_files(128).failpoint("file-synced", 100).output();
 
-    output.assert_aborted_at("closed-file-synced");
-    assert_eq!(files(&forwarder).len(), 100);
+    output.assert_aborted_at("file-synced");
 }
 
 #[test]

@@ -357,7 +357,7 @@ impl FileSet {
     fn sync_closed(&self, path: PathBuf) -> Result<(), SendError> {
         self.lock().unsynced.remove(&path);
         let synced = File::open(&path).and_then(|file| file.sync_data());
-        failpoint::point("closed-file-synced");
+        failpoint::point("file-synced");
         match synced {
             Err(cause)
                 if !matches!(
