@@ -81,20 +81,22 @@ fn a_vacuumed_cursor_is_a_gap_and_costs_no_further_entry() {
 /// Only a running journald leaves a hole, when it vacuums a file between two others. So a script hides the entries.
 #[test]
 #[ignore = "needs journal"]
-fn a_hole_after_the_cursor_is_a_gap() {
+fn a_hole_after_the_cursor_is_a_possible_gap() {
     let (run, mut journal) = prepare();
     let dir = run.dir.path();
     let script = "#!/bin/sh\n/usr/bin/journalctl \"$@\" | awk -v RS= -v ORS='\\n\\n' '!/MESSAGE=hidden/'\n";
     let script = write_file(dir, "script", script);
     succeed(Command::new("install").arg("-D").arg(script).arg(dir.join("bin/journalctl")));
     let path = format!("{}/bin:/usr/bin:/bin", dir.display());
-    let once = || run.command().args(["--once", "--strict"]).env("PATH", &path).output();
+    let once = || run.command().args(["--once"]).env("PATH", &path).output().assert_code(0);
 
     journal.write(["MESSAGE=one"]);
-    once().assert_code(0);
+    assert!(!once().stderr.contains("gap"));
 
     journal.write(["two", "hidden", "hidden", "hidden", "three"].map(|text| format!("MESSAGE={text}")));
-    once().assert_code(1).assert_stderr_contains("its numbers skip 3 entries");
+    once()
+        .assert_stderr_contains("its numbers skip 3 entries")
+        .assert_stderr_contains("gaps in which records may be missing: 1");
     assert_eq!(messages(&run), "one two three");
 }
 
