@@ -6,8 +6,10 @@ and no spool: valgrind is slow enough to make a sink spill, and at other moments
 
 import argparse
 import json
+import random
 import re
 import shutil
+import statistics
 import subprocess
 import sys
 import tempfile
@@ -102,6 +104,26 @@ def command(arguments: list[str], form: str, build: str, size: int) -> Count:
     return Count(count(build, [*arguments, log], {}), lines)
 
 
+def analyze_export(build: str, size: int) -> Count:
+    """The export has the tool fields, as in offline.py."""
+    log, lines = generate("exported", size)
+    export = DATA / "instructions-export.ndjson"
+    with export.open("w") as out:
+        subprocess.run([build, "logs", "--file", log, "--format=json", "--quiet"], stdout=out, check=True)
+    return Count(count(build, ["analyze", "--threads=1", str(export)], {}), lines)
+
+
+def query_service_export(build: str, size: int) -> Count:
+    """Reads the rows of Google Cloud Logging."""
+    export = DATA / "instructions-service.ndjson"
+    resource = {"labels": {"container_name": "shop"}}
+    with export.open("w") as out:
+        for number, (time, text) in enumerate(pods.records(random.Random(1), size * 400)):
+            row = {"insertId": str(number), "logName": "projects/p/logs/stdout", "resource": resource, "timestamp": time, "textPayload": text}
+            print(json.dumps(row, separators=(",", ":")), file=out)
+    return Count(count(build, ["query", "stats count() by level", str(export)], {}), size * 400)
+
+
 WORKS: dict[str, Callable[[str, int], Count]] = {
     **{work: partial(to_server, work) for work in ("http", "elasticsearch", "loki", "otlp", "s3")},
     "audit": partial(from_docker_log, "pipelines/audit.yaml"),
@@ -109,13 +131,19 @@ WORKS: dict[str, Callable[[str, int], Count]] = {
     "W2b": partial(from_docker_log, "benches/w2b.yaml"),
     "W3": partial(from_docker_log, "benches/w3.yaml"),
     "filter": partial(command, ["logs", "--utc", "--filter=ERROR|WARN", "--file"], "docker"),
-    "analyze": partial(command, ["analyze", "--threads=1"], "exported"),
+    "analyze": analyze_export,
+    "unwrap": partial(command, ["analyze", "--threads=1"], "exported"),
+    "export": query_service_export,
 }
 
 
 def per_line(work: str, build: str) -> int:
     small, large = WORKS[work](build, SMALL), WORKS[work](build, LARGE)
     return round((large.instructions - small.instructions) / (large.lines - small.lines))
+
+
+def has_risen(own: int, recorded: int) -> bool:
+    return own >= recorded * (1 + TOLERANCE)
 
 
 def compare(work: str, own: int, build: str) -> str:
@@ -159,7 +187,12 @@ def main() -> None:
     recorded, counted = read_record(), {}
 
     for work in arguments.works or WORKS:
-        counted[work] = own = per_line(work, MCPP)
+        own = per_line(work, MCPP)
+        if arguments.record or has_risen(own, recorded.get(work, 0)):
+            # On an overloaded machine, the work that mcpp does once a second adds to a count.
+            own = round(statistics.median([own, per_line(work, MCPP), per_line(work, MCPP)]))
+        counted[work] = own
+
         words = [f"{work:14} {own:6} instructions per line"]
         if work in recorded:
             words.append(f"{own / recorded[work] - 1:+.1%} against the record")
@@ -171,7 +204,7 @@ def main() -> None:
         write_record(recorded | counted)
         return
 
-    risen = [work for work, own in counted.items() if own >= recorded.get(work, 0) * (1 + TOLERANCE)]
+    risen = [work for work, own in counted.items() if has_risen(own, recorded.get(work, 0))]
     if risen:
         sys.exit(f"{', '.join(risen)}: at least {TOLERANCE:.0%} above {RECORD.name}; find the cause, or use --record and say why")
 
