@@ -426,3 +426,104 @@ fn the_journals_container_is_the_server() {
         json!([["shop"], ["ERROR"]])
     );
 }
+
+#[test]
+fn a_crash_cut_into_rows_gives_the_records_of_the_plain_log() {
+    let crashes = [
+        format!("{TRACEBACK}\n\nDuring handling of the above exception, another exception occurred:\n\n{TRACEBACK}"),
+        "panic: no route\n\ngoroutine 1 [running]:\nmain.main()\n\t/app/main.go:5 +0x2a".to_owned(),
+        "java.lang.IllegalStateException: no card\n\tat a.Pay.run(Pay.java:10)\n\tat a.Main.main(Main.java:3)".to_owned(),
+        "/app/a.js:3\n  throw e;\n  ^\n\nError: x\n    at pay (/app/a.js:3:9)\n\nNode.js v20.1.0".to_owned(),
+    ];
+    let envelopes: [fn(usize, &str, &str) -> Value; 4] = [
+        |row, text, level| json!({ "timestamp": 1_777_906_800_000 + row, "message": text, "level": level, "eventId": row }),
+        |row, text, level| json!({ "id": format!("r{row}"), "date": "2026-05-04T15:00:00Z", "status": level, "message": text }),
+        |row, text, level| json!({ "_id": row, "date": "2026-05-04T15:00:00Z", "status": level, "message": text }),
+        |row, text, level| {
+            let mut entry = json!({ "insertId": row, "logName": "l", "timestamp": "2026-05-04T15:00:00Z", "severity": level });
+            if !text.is_empty() {
+                entry["textPayload"] = json!(text);
+            }
+            entry
+        },
+    ];
+    // The ways in which a service marks the rows of a crash.
+    let marks: [fn(usize, &str) -> &'static str; 3] = [
+        |_, _| "error",
+        |at, _| if at == 0 { "error" } else { "info" },
+        |at, text| if at == 0 || text.contains("at ") { "error" } else { "info" },
+    ];
+    let others =
+        [("Order taken", "info"), ("Slow answer", "warn"), ("Cache hit", "debug"), ("Order stored", "info")];
+
+    for (envelope, mark) in envelopes.into_iter().flat_map(|envelope| marks.map(|mark| (envelope, mark))) {
+        let mut rows = Vec::new();
+        for crash in &crashes {
+            rows.extend(others);
+            rows.extend(crash.lines().enumerate().map(|(at, text)| (text, mark(at, text))));
+        }
+        let log = to_lines(rows.iter().enumerate().map(|(row, (text, level))| envelope(row, text, level)));
+
+        for events in [run_on(&log, &["logs", "--format=json"]).json(), run_pipeline(&log)] {
+            let errors = events.iter().filter(|event| event["level"] == "ERROR" || event["level"] == "FATAL");
+            assert_eq!(
+                [events.len(), errors.count()],
+                [crashes.len() * (others.len() + 1), crashes.len()],
+                "{log}"
+            );
+        }
+    }
+}
+
+#[test]
+fn a_blank_row_joins_only_if_it_differs_as_the_records_rows_do() {
+    let log = (line("INFO") + "\n").repeat(9) + &format!("{}\n{TRACEBACK}\n\n", line("ERROR"));
+    for (status, records) in [(0, 10), (500, 11)] {
+        let to_row = |text: &str| Stored {
+            text: text.to_owned(),
+            level: "error",
+            status: if text.is_empty() { status } else { 0 },
+            server: 0,
+        };
+        for form in forms_of(&Vec::from_iter(log.lines().map(to_row))) {
+            assert_eq!(run_on(&form, &["logs", "--format=json"]).json().len(), records, "{form}");
+        }
+    }
+}
+
+#[test]
+fn a_blank_row_with_a_failure_stays_although_the_records_rows_differ() {
+    for [first, last, blank] in
+        [[json!(200), json!(204), json!(500)], ["a1", "b2", "db down"].map(Value::from)]
+    {
+        let rows =
+            [(line("ERROR"), first), ("    at pay (shop.js:1:2)".to_owned(), last), (String::new(), blank)];
+        let log = to_lines(rows.map(|(text, outcome)| json!({ "message": text, "outcome": outcome })));
+        assert_eq!(run_on(&log, &["logs", "--format=json"]).json().len(), 2, "{log}");
+    }
+}
+
+#[test]
+fn a_frame_in_an_applications_own_records_costs_no_record_or_level() {
+    let frame = "    at handler (/app/s.js:3:5)";
+    let records = [("info", "start"), ("error", "db down"), ("error", "INFO: job failed"), ("warn", "slow")];
+    let with_caller = |key: &str| {
+        to_lines(records.map(|(level, text)| json!({ "level": level, key: text, "caller": frame })))
+    };
+    let with_frame = to_lines(
+        records.iter().chain(&[("warn", frame)]).map(|(level, text)| json!({ "level": level, "msg": text })),
+    );
+
+    for log in [with_caller("msg"), with_caller("what"), with_frame] {
+        let events = run_on(&log, &["logs", "--format=json"]).json();
+        assert_eq!(column(&events[..3], "level"), json!(["INFO", "ERROR", "ERROR"]), "{log}");
+    }
+}
+
+#[test]
+fn an_indented_or_empty_error_in_a_table_stays_a_record() {
+    let log = "Date, Time, Level, Message\n2026-01-27, 10:00:00, INFO, a\n2026-01-27, 10:00:00.1, ERROR,   c\n\
+               2026-01-27, 10:00:00.2, INFO, d\n2026-01-27, 10:00:00.3, ERROR,\n";
+    let events = run_on(log, &["logs", "--format=json"]).json();
+    assert_eq!(column(&events, "level"), json!(["INFO", "ERROR", "INFO", "ERROR"]));
+}

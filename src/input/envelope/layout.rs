@@ -63,6 +63,8 @@ pub(crate) struct EnvelopeLayout {
     pub typed_values: bool,
     /// The service's own fields, which are dropped.
     pub omit: Vec<String>,
+    /// The service omits an empty line. A row without a line therefore has a blank one, unless it has one of these members.
+    pub blank_without: Vec<String>,
     /// The texts that stand for no value.
     missing: Vec<String>,
     /// Its content has shown it. A document's other lists may then have records too, and no field is a known copy.

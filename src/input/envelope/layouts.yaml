@@ -134,8 +134,8 @@ exports:
   - { name: Datadog archive, json: "", has: [_id, date, status, message|attributes], inside: [attributes], omit: [_id], parts: *datadog }
 
   # https://cloud.google.com/logging/docs/reference/v2/rest/v2/LogEntry
-  - { name: Google Cloud Logging, json: "", has: &payload [timestamp, jsonPayload|textPayload|protoPayload|logName], omit: &entry_metadata [receiveTimestamp] }
-  - { name: Google Cloud Logging, json: entries, has: *payload, omit: *entry_metadata, incomplete: { nextPageToken: . } }
+  - { name: Google Cloud Logging, json: "", has: &payload [timestamp, jsonPayload|textPayload|protoPayload|logName], omit: &entry_metadata [receiveTimestamp], blank_without: &other_payload [httpRequest, protoPayload, operation] }
+  - { name: Google Cloud Logging, json: entries, has: *payload, omit: *entry_metadata, blank_without: *other_payload, incomplete: { nextPageToken: . } }
 
   # https://opentelemetry.io/docs/specs/otel/protocol/file-exporter/
   - name: OpenTelemetry
@@ -166,7 +166,7 @@ exports:
   - { name: mcpp, json: "", has: ["@timestamp", deployment], marks: { id: *id } }
 
   - { name: CloudWatch Logs Insights, table: true, has: ["@message"], omit: ["@ptr"], utc: true, newest_first: true }
-  - { name: Google Cloud Logging, table: true, has: [insertId, timestamp], groups: [jsonPayload], omit: *entry_metadata, newest_first: true }
+  - { name: Google Cloud Logging, table: true, has: [insertId, timestamp], groups: [jsonPayload], omit: *entry_metadata, blank_without: *other_payload, newest_first: true }
   - { name: Datadog, table: true, has: [date, content|message, host|service|status], quoted_cells: true, parts: *datadog, newest_first: true }
   - { name: Grafana, table: true, has: [tsNs, line], inside: [labels], parts: *loki, newest_first: true }
   - { name: Kibana, table: true, has: ["@timestamp|time", message|log|msg|_source], inside: [_source], missing: ["-", (empty)], omit: *hit_metadata, newest_first: true }

@@ -19,6 +19,7 @@ use super::text_header;
 use crate::event::envelope::EnvelopeFields;
 use crate::event::{Level, Nanos, SECOND, json};
 use crate::grammar::key_aliases::{KeyRole, role};
+use crate::grammar::line_shape::{is_frame, is_goroutine};
 use crate::lexer::export_line::is_whole_export_line;
 use crate::lexer::timestamp::{self, LineTime};
 use crate::sorting::{IntoMap as _, SharedSort as _};
@@ -156,6 +157,7 @@ impl SampledForm {
             }
             None => find_line_fields(&records)
                 .or_else(|| find_text_field(&records))
+                .or_else(|| find_field_with_frames(&records))
                 .or_else(|| find_listed_line(&records, listed?))
                 .or_else(|| find_prefix(&records))
                 .unwrap_or_default(),
@@ -389,7 +391,8 @@ fn find_listed_line(records: &[SampledRecord<'_>], listed: &Form) -> Option<(Vec
     let evidence = Evidence::collect(records, |record| names.iter().find_map(|name| value_of(record, name)));
 
     let places = names.iter().map(|name| LinePlace::Field((*name).to_owned())).collect();
-    (10 * evidence.found >= 9 * records.len()).then_some((places, evidence))
+    let tenths_needed = if listed.layout.blank_without.is_empty() { 9 } else { 5 };
+    (10 * evidence.found >= tenths_needed * records.len()).then_some((places, evidence))
 }
 
 /// The fields beside the line that tell writers apart: those with a usual name, however few writers the sample has, and any other
@@ -456,6 +459,31 @@ fn find_text_field(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Evi
     is_log.then(|| (vec![LinePlace::Field(name.clone())], evidence))
 }
 
+/// The records' message or other text, if it is a single line of a stack trace in some. An application would keep its trace in
+/// one record, so a shipper has cut this output into lines. That shows nothing about the levels that it has added.
+fn find_field_with_frames(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Evidence)> {
+    let is_message = |role| matches!(role, KeyRole::Message(_) | KeyRole::Log);
+    let has_message = is_most(records, |record| has_role(record, |role| matches!(role, KeyRole::Message(_))));
+    let is_line = |name: &String| {
+        let values = Vec::from_iter(records.iter().filter_map(|record| value_of(record, name)));
+        (!has_message || role(name.as_bytes()).is_some_and(is_message))
+            && is_most(records, |record| record.fields.get(name).is_some_and(|found| found.is_escaped))
+            && values.iter().any(|text| is_trace_line(text))
+            // A field that names each record's caller has nothing but frames.
+            && values.iter().any(|text| text.first().is_some_and(u8::is_ascii_graphic))
+    };
+
+    let name = names(records).into_iter().find(is_line)?;
+    Some((vec![LinePlace::Field(name)], Evidence::default()))
+}
+
+/// Whether a text is one line that occurs only in the middle of a stack trace.
+fn is_trace_line(text: &[u8]) -> bool {
+    let line = text.trim_ascii_end();
+    let rest = line.trim_ascii_start();
+    !line.contains(&b'\n') && (rest.len() < line.len() && is_frame(rest) || is_goroutine(line))
+}
+
 /// Whether a text without a header is part of a stack trace, or may report a tool call.
 fn hints_at_log(text: &[u8]) -> bool {
     let has = |word: &&str| memchr::memmem::find(text, word.as_bytes()).is_some();
@@ -478,13 +506,12 @@ fn find_prefix(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Evidenc
             > records.len();
 
     let mut best: Option<((usize, Reverse<usize>), LinePlace, Evidence)> = None;
-    for place in prefix_places().filter(|place| !records.iter().any(|record| cuts_time(record.text, place))) {
-        let has_prefix = |record: &&SampledRecord<'_>| {
-            !record.text.starts_with(b" ") && place.find_rest(record.text).is_some()
-        };
+    for place in prefix_places() {
         let is_constant = !has_headers && is_constant_prefix(records, &place);
-        if !is_constant
-            && (has_own_format || 20 * records.iter().filter(has_prefix).count() < 19 * records.len())
+        let is_candidate = is_constant || !has_own_format && have_prefix(records, &place);
+        if !is_candidate
+            || adds_nothing(records, &place)
+            || records.iter().any(|record| cuts_time(record.text, &place))
         {
             continue;
         }
@@ -507,6 +534,22 @@ fn find_prefix(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Evidenc
         }
     }
     best.map(|(_, place, evidence)| (vec![place], evidence))
+}
+
+/// Whether at most one record in twenty lacks a place.
+fn have_prefix(records: &[SampledRecord<'_>], place: &LinePlace) -> bool {
+    let mut lacking = records
+        .iter()
+        .filter(|record| record.text.starts_with(b" ") || place.find_rest(record.text).is_none());
+    lacking.nth(records.len() / 20).is_none()
+}
+
+/// Whether an aligned place gives the same lines as the one with a single space, which outranks it.
+fn adds_nothing(records: &[SampledRecord<'_>], place: &LinePlace) -> bool {
+    let LinePlace::Rest { separator, count, padding: Padding::Aligned } = *place else { return false };
+    let other = LinePlace::Rest { separator, count, padding: Padding::One };
+    let range_at = |place: &LinePlace, text| place.find_rest(text).map(|line| line.range);
+    records.iter().all(|record| range_at(place, record.text) == range_at(&other, record.text))
 }
 
 /// Whether a place is between the date and the time of day.

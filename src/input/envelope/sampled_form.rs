@@ -71,6 +71,7 @@ impl SampledForm {
 
         if let Some(mut parts) = self.frame_as_listed(row) {
             let listed = unwrapper.unwrap(&mut parts);
+            found.line = found.line.or(listed.line.filter(|line| line.is_empty()));
             found.level = listed.level;
             found.writer ^= listed.writer.rotate_left(1);
             if listed.stream != OutputStream::None {

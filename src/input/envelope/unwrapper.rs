@@ -132,7 +132,9 @@ pub(crate) fn take_line<'a>(parts: &mut Parts<'a, '_>) -> Option<Cow<'a, str>> {
 
 /// The members of a shipper's record that stands in place of the line become fields of the row.
 fn take_innermost_line<'a>(parts: &mut Parts<'a, '_>) -> Option<Line<'a>> {
-    let (text, is_object) = take_line_text(parts)?;
+    let Some((text, is_object)) = take_line_text(parts) else {
+        return has_omitted_line(parts).then(|| Line { text: "".into(), copied: Vec::new() });
+    };
     if parts.layout.is_exact() {
         return Some(Line { text, copied: Vec::new() });
     }
@@ -144,6 +146,13 @@ fn take_innermost_line<'a>(parts: &mut Parts<'a, '_>) -> Option<Line<'a>> {
     }
     let (text, _) = take_line_text(parts)?;
     Some(Line::new(text, parts).0)
+}
+
+/// Whether a row has no line because that was empty.
+fn has_omitted_line(parts: &Parts<'_, '_>) -> bool {
+    let others = &parts.layout.blank_without;
+    let is_other = |key: &str| others.iter().any(|other| key.starts_with(other.as_str()));
+    !others.is_empty() && !parts.fields.iter().any(|(key, value)| is_other(key) && !value.is_empty())
 }
 
 /// Also returns whether the field was an object.

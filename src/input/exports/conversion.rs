@@ -2,14 +2,14 @@
 
 use std::io::{self, Write};
 
-use rustc_hash::{FxHashMap, FxHashSet};
+use rustc_hash::FxHashSet;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::ExportOptions;
 use super::entry::{Entry, Provenance};
 use super::entry_builder::{EntryBuilder, MAX_FIELD_BYTES};
 use super::pieces::Piece;
-use crate::event::{Level, NO_TIME, Nanos};
+use crate::event::{NO_TIME, Nanos};
 use crate::input::envelope::catalog::Form;
 use crate::input::envelope::fields::Fields;
 use crate::output::time_merge::external_sort::{ExternalSort, SortLimits};
@@ -34,8 +34,6 @@ pub(super) struct Conversion<'l, W> {
     trend: i64,
     /// The servers for which one of mcpp's sinks has stored counts. Their other lines are extracted already too.
     counted: FxHashSet<u64>,
-    /// The writers whose last written record is a warning or worse, with its level.
-    serious: FxHashMap<u64, Option<Level>>,
     /// The records that have a line.
     lines: u64,
     /// The records that have lost long fields.
@@ -65,7 +63,6 @@ impl<'l, W: Write> Conversion<'l, W> {
             last_time: NO_TIME,
             trend: 0,
             counted: FxHashSet::default(),
-            serious: FxHashMap::default(),
             lines: 0,
             shortened: 0,
             failure: None,
@@ -160,7 +157,7 @@ impl<'l, W: Write> Conversion<'l, W> {
         tied.into_iter().try_for_each(|entry| self.write(entry, time))
     }
 
-    fn write(&mut self, mut entry: Entry<'_>, time: Nanos) -> io::Result<()> {
+    fn write(&mut self, entry: Entry<'_>, time: Nanos) -> io::Result<()> {
         let server = server_key(&entry);
         let is_counted = match entry.provenance {
             Provenance::Foreign => false,
@@ -168,15 +165,6 @@ impl<'l, W: Write> Conversion<'l, W> {
             Provenance::OwnId => !self.counted.is_empty(),
             Provenance::OwnEvent => true,
         };
-        let writer = server ^ entry.writer;
-        if entry.level < Some(Level::Warn) {
-            self.serious.remove(&writer);
-        } else if !is_counted
-            && self.serious.len() < MAX_SERVERS
-            && self.serious.insert(writer, entry.level).flatten() < entry.level
-        {
-            entry.start_record();
-        }
 
         self.scratch.clear();
         match is_counted {

@@ -121,17 +121,10 @@ impl<'a> Entry<'a> {
         self.origin[0]
     }
 
-    /// Keeps a blank or indented line from vanishing in the record before it.
-    pub fn start_record(&mut self) {
-        self.line = Some(self.line.trim_ascii_start())
-            .filter(|line| !line.is_empty())
-            .unwrap_or(br#"{"message":""}"#);
-    }
-
     /// Writes the original lines, each with the origin and the other fields.
     pub fn write_original(mut self, time: Nanos, out: &mut Vec<u8>) {
         if self.has_error && self.line.trim_ascii().is_empty() {
-            self.start_record();
+            self.line = br#"{"message":""}"#;
         }
 
         let mut start = self.line.iter().take_while(|byte| matches!(byte, b'\r' | b'\n')).count();

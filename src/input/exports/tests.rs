@@ -68,10 +68,10 @@ fn text_between_records_is_kept() {
 }
 
 #[test]
-fn hand_written_table_keeps_its_order_and_its_errors() {
+fn hand_written_table_keeps_its_order_and_its_rows() {
     let text = "Date, Time, Level, Message\n2026-01-27, 10:00:00, INFO, a, b\n2026-01-27, 10:00:01, ERROR,   c\n\
                 2026-01-27, 10:00:02, INFO, d\n2026-01-27, 10:00:03, ERROR,\n";
-    assert_eq!(lines(text).0, ["a,b", "c", "d", r#"{"message":""}"#]);
+    assert_eq!(lines(text).0, ["a,b", "  c", "d", ""]);
 }
 
 proptest! {

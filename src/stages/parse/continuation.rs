@@ -173,6 +173,11 @@ impl ContinuationState {
         }
     }
 
+    /// The same, or the record starts like Node's report, which only a later line shows to be one.
+    pub fn may_be_crash(&self) -> bool {
+        self.is_crash() || self.kind == RecordClass::Node
+    }
+
     /// Whether the record definitely ends before a line that starts with a digit or brace (a possible header) or, if
     /// `call` is set, before a tool call line.
     pub fn ends_before(&self, call: bool) -> bool {

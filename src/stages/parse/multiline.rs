@@ -24,14 +24,14 @@ use super::json::ExtraFields;
 use super::line_prefix::starts_with_progress;
 use super::origin_hash::writer_hash;
 use super::record::{RecordContext, RecordParser, finish_record};
-use super::row_link::{self, RowLink};
+use super::row_link::{self, RecordEnvelopes, RowLink};
 use super::settings::{Multiline, ParseFormat};
 use super::state::{MAX_SLOTS, OpenRecordState, ParseState, StreamState};
 use super::{Parse, interleaved};
 use crate::event::NO_TIME;
 use crate::event::{
-    Batch, Cell, Column, DropReason, Field, FileLead, FlushReason, Identity, Level, Levels, Nanos,
-    OutputStream, Row, RowFlags, SharedOrigin, Span, Text, escape,
+    Batch, Cell, Column, DropReason, Field, FileLead, FlushReason, Identity, Levels, Nanos, OutputStream,
+    Row, RowFlags, SharedOrigin, Span, Text, escape,
 };
 use crate::grammar::formats;
 use crate::grammar::formats::ParsedLine;
@@ -39,7 +39,7 @@ use crate::grammar::level_scale::LevelScale;
 use crate::grammar::line_shape::{is_blank, is_call_line, is_documented_tool_line, trim_end};
 use crate::lexer::ansi::{self, ESC};
 use exported_lines::is_export_line;
-use join_decision::{JoinDecision, JoinFacts};
+use join_decision::{JoinDecision, JoinFacts, MarkedRow};
 use next_line::{JOIN_TIMEOUT, NextLine, SAME_WRITE_WINDOW, join_deadline};
 use open_record::{LineHint, OpenRecord};
 use plain_view::{multiline_view, plain_view};
@@ -306,6 +306,7 @@ impl<'a> MultilineBatch<'a> {
         };
         let decision = JoinFacts {
             open_lines: if open.live { open.line_count() } else { 0 },
+            is_crash: text_continues && open.state.as_ref().is_some_and(ContinuationState::is_crash),
             is_full: open.bytes + row.raw.len() + 1 > self.parse.max_record || open.records >= MAX_LINES,
             text_continues,
             link,
@@ -344,22 +345,28 @@ impl<'a> MultilineBatch<'a> {
         }
     }
 
-    /// Whether a row that its service has marked as serious would vanish in a record whose header has a harmless level. A
-    /// crash without a header is an error anyway.
+    /// Whether a row that its service has marked as serious would vanish in the open record.
     fn would_hide_level(&self, open: &OpenRecord, line: &NextLine<'_>) -> bool {
-        if line.row.origin == 0
-            || is_blank(line.view)
-            || !row_link::is_more_serious(self.first_origin(open), self.batch.origin(line.row))
-        {
+        if line.row.origin == 0 || is_blank(line.view) {
             return false;
         }
+        let Some(mark) = row_link::more_serious_mark(self.first_origin(open), self.batch.origin(line.row))
+        else {
+            return false;
+        };
 
         let (stored, is_escaped) = match &open.buffered {
             Some(held) => (&held.pieces[0][..held.first_len as usize], held.escaped),
             None => (line.text.stored(open.row.raw), open.row.raw.is_escaped()),
         };
         let header = formats::own_level(&plain_view(stored, is_escaped, true, &mut Vec::new()));
-        header.is_some_and(|(level, _)| level < Level::Warn)
+        MarkedRow {
+            mark,
+            header: header.map(|(level, _)| level),
+            is_indented: line.view.first().is_some_and(u8::is_ascii_whitespace),
+            is_crash: open.state.as_ref().is_some_and(ContinuationState::may_be_crash),
+        }
+        .would_vanish()
     }
 
     /// What is known about a line and the open record, apart from the rules for text.
@@ -372,7 +379,7 @@ impl<'a> MultilineBatch<'a> {
             return RowLink::Unknown;
         }
 
-        match RowLink::between(self.first_origin(open), self.batch.origin(line.row), is_blank(line.view)) {
+        match RowLink::between(self.envelopes_of(open), self.batch.origin(line.row), is_blank(line.view)) {
             // The time of an export's row is not in its envelope.
             RowLink::SameFields if open.delay_of(line.row) > JOIN_TIMEOUT => RowLink::OwnFields,
             link => link,
@@ -386,6 +393,16 @@ impl<'a> MultilineBatch<'a> {
             Some(held) => held.origin.as_deref(),
             None => Some(&self.batch.origins[usize::from(open.row.origin)]),
         }
+    }
+
+    fn envelopes_of<'o>(&'o self, open: &'o OpenRecord) -> RecordEnvelopes<'o> {
+        let Some(first) = self.first_origin(open) else { return RecordEnvelopes::default() };
+        let last = match (open.last_origin, &open.buffered) {
+            (0, Some(held)) => &held.last_envelope,
+            (0, None) => "",
+            (origin, _) => self.batch.origins[usize::from(origin)].envelope.as_str(),
+        };
+        RecordEnvelopes { first: &first.envelope, last }
     }
 
     /// The state of a record that starts with a line.
@@ -437,6 +454,9 @@ impl<'a> MultilineBatch<'a> {
         open.hint = LineHint::None;
         open.bytes += row.raw.len() + 1;
         open.records += row.records.max(1);
+        if row.origin != 0 {
+            open.last_origin = row.origin;
+        }
 
         let position = open.buffered.as_mut().map_or(&mut open.row.position, |held| &mut held.position);
         if self.batch.partition.identity == Identity::Content {
@@ -872,6 +892,7 @@ impl MultilineBatch<'_> {
                     cut: false,
                     partial: row.flags.has(RowFlags::PARTIAL),
                     origin: (row.origin != 0).then(|| self.batch.origins[usize::from(row.origin)].clone()),
+                    last_envelope: String::new(),
                     state,
                     seen_at: self.now,
                     unseen: self.prefiltered && !open.hit,
@@ -889,6 +910,9 @@ impl MultilineBatch<'_> {
             buffered.push(more);
             buffered.lines += open.lines.len() as u32;
             buffered.seen_at = self.now;
+        }
+        if open.last_origin != 0 {
+            buffered.last_envelope.clone_from(&self.batch.origins[usize::from(open.last_origin)].envelope);
         }
         buffered.cut |= open.row.flags.has(RowFlags::TRUNCATED) && buffered.key == open.row.key;
         buffered.records = open.records;

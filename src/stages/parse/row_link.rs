@@ -1,7 +1,7 @@
 //! Compares the envelopes of two rows, so that the joiner needs to know no shipper and no export.
 //!
 //! A record keeps only the envelope of its first row. A blank line proves nothing by its text, so its row may join only if
-//! it has no other field to lose.
+//! it has no other field to lose than an id or a counter in which the record's own rows differ.
 
 use std::collections::BTreeMap;
 
@@ -14,6 +14,9 @@ use crate::input::envelope::place::pairs_of;
 
 /// The keys under which shippers and services number each row.
 const BOOKKEEPING: [&str; 7] = ["offset", "insertId", "eventId", "_id", "seq", "sequence", "__CURSOR"];
+
+/// The same, but only at the top of a row. Inside an object, they identify that object.
+const ROW_IDS: [&[u8]; 2] = [b"id", b"uuid"];
 
 /// OpenTelemetry's. Any other `uid` may be a user's.
 const RECORD_UID: &[u8] = b"log.record.uid";
@@ -36,13 +39,19 @@ pub(super) enum RowLink {
     OwnFields,
 }
 
+/// The envelopes of an open record's first and last row. Each is empty if there is none.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct RecordEnvelopes<'a> {
+    pub first: &'a str,
+    pub last: &'a str,
+}
+
 impl RowLink {
-    /// `first` is the origin of the open record, if there is one.
-    pub(super) fn between(first: Option<&SharedOrigin>, own: &SharedOrigin, is_blank: bool) -> RowLink {
-        let first = first.map_or("", |origin| &origin.envelope);
+    pub(super) fn between(record: RecordEnvelopes<'_>, own: &SharedOrigin, is_blank: bool) -> RowLink {
+        let first = record.first;
         match own.wrapping {
             Some(Wrapping::Export) if own.envelope == CONTINUATION => RowLink::SameRow,
-            Some(_) if is_blank => RowLink::of_blank_line(first.as_bytes(), own.envelope.as_bytes()),
+            Some(_) if is_blank => RowLink::of_blank_line(record, &own.envelope),
             // A shipper may relay several files under one tag.
             None if first != own.envelope && text_members(first) != text_members(&own.envelope) => {
                 RowLink::Apart
@@ -51,32 +60,58 @@ impl RowLink {
         }
     }
 
-    fn of_blank_line(first: &[u8], own: &[u8]) -> RowLink {
-        let own = fields_of(own);
+    fn of_blank_line(record: RecordEnvelopes<'_>, own: &str) -> RowLink {
+        let own = fields_of(own.as_bytes());
         if own.values().all(|value| to_time(value).is_some()) {
             return RowLink::Unknown;
         }
 
-        let first = fields_of(first);
-        let is_known =
-            own.iter().all(|(name, value)| first.get(name).is_some_and(|other| is_same(value, other)));
+        let first = fields_of(record.first.as_bytes());
+        let last = fields_of(record.last.as_bytes());
+        let is_known = own
+            .iter()
+            .all(|(name, value)| is_expected(value, first.get(name).copied(), last.get(name).copied()));
         if is_known { RowLink::SameFields } else { RowLink::OwnFields }
     }
 }
 
-/// Whether a row would lose a field by joining the record that has the origin `first`.
-pub(super) fn has_own_fields(first: Option<&SharedOrigin>, own: &SharedOrigin) -> bool {
-    RowLink::between(first, own, true) == RowLink::OwnFields
+/// Whether a blank row's value is like those that the record's first and last row have in that field.
+fn is_expected(value: &[u8], first: Option<&[u8]>, last: Option<&[u8]>) -> bool {
+    if [first, last].into_iter().flatten().any(|other| is_same(value, other)) {
+        return true;
+    }
+
+    // A service that guesses each row's level gives a blank one its default.
+    if let Some(level) = Level::parse(value).filter(|_| first.and_then(Level::parse).is_some()) {
+        return level < Level::Warn;
+    }
+
+    let Some((first, last)) = first.zip(last) else { return false };
+    let is_new_failure = is_failure_status(value) && !is_failure_status(last);
+    first != last && may_be_id(value) && !is_new_failure
 }
 
-/// Whether a service has marked a row as a warning or worse, and as more serious than the row with the origin `first`.
-pub(super) fn is_more_serious(first: Option<&SharedOrigin>, own: &SharedOrigin) -> bool {
+fn may_be_id(value: &[u8]) -> bool {
+    value.iter().any(u8::is_ascii_digit) && !value.contains(&b' ') && to_time(value).is_none()
+}
+
+fn is_failure_status(value: &[u8]) -> bool {
+    matches!(value, [b'4' | b'5', b'0'..=b'9', b'0'..=b'9'])
+}
+
+/// Whether a row would lose a field by joining a record.
+pub(super) fn has_own_fields(record: RecordEnvelopes<'_>, own: &SharedOrigin) -> bool {
+    RowLink::between(record, own, true) == RowLink::OwnFields
+}
+
+/// The level with which a service has marked a row, if that is a warning or worse, and more serious than the mark of the row
+/// with the origin `first`.
+pub(super) fn more_serious_mark(first: Option<&SharedOrigin>, own: &SharedOrigin) -> Option<Level> {
     let level_of = |origin: &SharedOrigin| match origin.wrapping? {
         Wrapping::Inferred { level: Some(level), .. } => Some(level),
         _ => Some(own_level(origin.envelope.as_bytes())?.0),
     };
-    let level = level_of(own);
-    level >= Some(Level::Warn) && level > first.and_then(level_of)
+    level_of(own).filter(|level| *level >= Level::Warn && Some(*level) > first.and_then(level_of))
 }
 
 /// Whether a line is the second or a later one of an export's row.
@@ -84,7 +119,7 @@ pub(super) fn is_inner_line(origin: &SharedOrigin) -> bool {
     origin.envelope == CONTINUATION || origin.envelope == FURTHER_LINE
 }
 
-/// The values of an envelope by their paths, without the line, the empty ones and [`BOOKKEEPING`].
+/// The values of an envelope by their paths, without the line, the empty ones and the row's ids.
 fn fields_of(envelope: &[u8]) -> BTreeMap<Vec<u8>, &[u8]> {
     let mut fields = BTreeMap::new();
     if envelope.starts_with(b"{") {
@@ -98,6 +133,7 @@ fn fields_of(envelope: &[u8]) -> BTreeMap<Vec<u8>, &[u8]> {
         let is_line = matches!(role(path), Some(KeyRole::Message(0) | KeyRole::Log));
         let is_empty = matches!(value.trim_ascii(), b"" | br"\n" | br"\r\n");
         let is_bookkeeping = BOOKKEEPING.iter().any(|known| key.eq_ignore_ascii_case(known.as_bytes()))
+            || ROW_IDS.iter().any(|known| path.eq_ignore_ascii_case(known))
             || path.ends_with(RECORD_UID);
         !is_line && !is_empty && !is_bookkeeping
     });

@@ -78,6 +78,8 @@ pub struct OpenRecordState {
     pub partial: bool,
     /// The record's origin; `None` means the partition's own.
     pub origin: Option<Arc<SharedOrigin>>,
+    /// The envelope of the last row that has joined it, if any.
+    pub last_envelope: String,
     /// The multiline state.
     pub state: ContinuationState,
     /// When the last line was read. Used for records without an engine time.
@@ -272,6 +274,8 @@ struct SavedOpenRecord {
     cut: bool,
     partial: bool,
     origin: Option<SavedRecordOrigin>,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    last_envelope: String,
     state: SavedContinuation,
     seen_at: Nanos,
 }
@@ -375,6 +379,7 @@ impl SavedOpenRecord {
                 envelope: o.envelope.clone(),
                 wrapping: o.wrapping,
             }),
+            last_envelope: record.last_envelope.clone(),
             state: record.state.into(),
             seen_at: record.seen_at,
         }
@@ -415,6 +420,7 @@ impl SavedOpenRecord {
                 Arc::make_mut(&mut shared).wrapping = o.wrapping;
                 shared
             }),
+            last_envelope: self.last_envelope,
             state: self.state.into(),
             seen_at: self.seen_at,
             unseen: false,

@@ -42,7 +42,7 @@ impl MultilineBatch<'_> {
 
         let first = undecided.first().map(|record| &record.state).or(open.state.as_ref());
         if !first.is_some_and(|state| state.may_have_in_message(line.view))
-            || row_link::has_own_fields(self.first_origin(open), self.batch.origin(line.row))
+            || row_link::has_own_fields(self.envelopes_of(open), self.batch.origin(line.row))
         {
             return false;
         }

@@ -27,6 +27,8 @@ pub(super) struct OpenRecord {
     pub(super) lines: Vec<Span>,
     pub(super) state: Option<ContinuationState>,
     pub(super) last_time: Nanos,
+    /// The origin of the last line that has joined in this batch; 0 if there is none.
+    pub(super) last_origin: u16,
     pub(super) bytes: usize,
     pub(super) records: u32,
     /// The first line matches, or may match, the prefilter.
@@ -61,6 +63,7 @@ impl OpenRecord {
         self.lines.clear();
         self.state = Some(buffered.state);
         self.last_time = buffered.last_time;
+        self.last_origin = 0;
         self.bytes = buffered.len();
         self.records = buffered.records;
         self.hit = true;
@@ -78,6 +81,7 @@ impl OpenRecord {
         self.lines.clear();
         self.state = Some(state);
         self.last_time = row.engine_time;
+        self.last_origin = 0;
         self.bytes = row.raw.len();
         self.records = row.records.max(1);
         (self.hit, self.hint) = (hit, LineHint::None);

@@ -178,15 +178,10 @@ fn store_line(batch: &mut Batch, line: &[u8]) -> Span {
     batch.text.push(&escaped).escaped(true)
 }
 
-/// Whether a blank or indented line would become part of a record that is less serious than its envelope. `line` may be escaped.
+/// Whether a row is only a prefix, which is more serious than the previous one. The joiner sees no fields in a prefix, and
+/// would take the row for a blank line.
 fn would_vanish(form: &SampledForm, envelope: &str, line: &[u8], before: Option<&str>) -> bool {
-    let may_continue = match line {
-        // The joiner compares all members of a blank line's record.
-        [] => !envelope.starts_with('{'),
-        [b' ' | b'\t', ..] | [b'\\', b't', ..] => true,
-        _ => false,
-    };
-    if !may_continue {
+    if !line.trim_ascii().is_empty() || envelope.starts_with('{') {
         return false;
     }
 
