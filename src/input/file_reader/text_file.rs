@@ -24,6 +24,7 @@ use growing_file::GrowingFile;
 mod archive;
 mod compression;
 mod growing_file;
+mod gzip_member;
 
 /// Files from this size on are not cached.
 const MAX_CACHED_BYTES: usize = 8 << 10;

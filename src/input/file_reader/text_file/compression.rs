@@ -7,10 +7,10 @@
 use std::io::{self, BufRead, BufReader, Read};
 
 use bzip2::bufread::BzDecoder;
-use flate2::bufread::GzDecoder;
 use liblzma::stream::{Action, Status, Stream};
 
 use super::super::json_array::{is_array, may_be_array};
+use super::gzip_member::GzipMember;
 
 const GZIP: &[u8] = &[0x1f, 0x8b];
 const ZSTD: &[u8] = &[0x28, 0xb5, 0x2f, 0xfd];
@@ -127,16 +127,16 @@ fn detect_utf16_without_bom(head: &[u8]) -> FileFormat {
 }
 
 /// Decodes the bytes read from `R`.
-pub(super) enum Decompressor<R: Read> {
+pub(super) enum Decompressor<R: Read + 'static> {
     Plain(R),
-    Gzip(Box<CompressedMembers<GzDecoder<BufReader<R>>, R>>),
+    Gzip(Box<CompressedMembers<GzipMember<R>, R>>),
     Zstd(CompressedMembers<zstd::Decoder<'static, BufReader<R>>, R>),
     Xz(Box<CompressedMembers<XzMember<R>, R>>),
     Bzip2(CompressedMembers<BzDecoder<BufReader<R>>, R>),
     Utf16(Utf16<R>),
 }
 
-impl<R: Read> Decompressor<R> {
+impl<R: Read + 'static> Decompressor<R> {
     /// `size` is that of the input so far, if it is known.
     pub(super) fn new(encoding: TextEncoding, raw: R, size: Option<u64>) -> Decompressor<R> {
         let capacity =
@@ -192,7 +192,7 @@ impl<R: Read> Decompressor<R> {
     }
 }
 
-impl<R: Read> Read for Decompressor<R> {
+impl<R: Read + 'static> Read for Decompressor<R> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         match self {
             Decompressor::Plain(raw) => raw.read(buf),
@@ -225,18 +225,6 @@ pub(super) trait CompressedMember<R>: Read + Sized {
     fn begin(raw: BufReader<R>) -> Result<Self, (BufReader<R>, io::Error)>;
     fn get(&self) -> &R;
     fn end(self) -> BufReader<R>;
-}
-
-impl<R: Read> CompressedMember<R> for GzDecoder<BufReader<R>> {
-    fn begin(raw: BufReader<R>) -> Result<Self, (BufReader<R>, io::Error)> {
-        Ok(GzDecoder::new(raw))
-    }
-    fn get(&self) -> &R {
-        self.get_ref().get_ref()
-    }
-    fn end(self) -> BufReader<R> {
-        self.into_inner()
-    }
 }
 
 impl<R: Read> CompressedMember<R> for zstd::Decoder<'static, BufReader<R>> {
