@@ -1,7 +1,7 @@
 """Counts the instructions that mcpp spends on a line. See instructions.sh.
 
 Each workload runs on a small and on a larger input, and the difference counts, so the start costs nothing. Pipelines have one lane
-and no spool: valgrind is slow enough to make a sink spill, and at other moments in each run.
+and no spool, and send only full requests: valgrind is slow enough to make a sink spill or stop waiting, and at other moments in each run.
 """
 
 import argparse
@@ -77,7 +77,7 @@ def to_server(work: str, build: str, size: int) -> Count:
     logs = forwarding.generate(size * 1000 // pods.PODS * forwarding.SIZE_PER_LINE)
     port = free_port()
     text = re.sub(r"(?m)^ +spool: .*$", "", forwarding.shipped(work, logs.cri))
-    text = re.sub(rf"(?m)^    {work}:$", r"    spool: false\n\g<0>", text)
+    text = re.sub(rf"(?m)^    {work}:$", r"    spool: false\n    delivery: { linger: 1h }\n\g<0>", text)
 
     with counting_server(port, pods.MARKER):
         environment = dict.fromkeys(forwarding.ADDRESSES, f"http://127.0.0.1:{port}") | forwarding.AWS_KEY
