@@ -21,6 +21,7 @@ use crate::config::{Diags, Settings};
 use crate::event::BoxFuture;
 use crate::event::reducer::{AnyAggregate, DynReducer};
 use crate::event::{Event, EventId, EventKey, FieldDemand, Lease, NO_TIME, Nanos, Schema};
+use shared_parts::SharedParts;
 
 pub mod http_client;
 #[cfg(feature = "kafka")]
@@ -31,6 +32,7 @@ pub mod protobuf;
 pub mod renewed_sink;
 pub mod request_body;
 pub mod s3;
+pub mod shared_parts;
 #[cfg(test)]
 pub(crate) mod test_batch;
 
@@ -134,6 +136,8 @@ pub struct Chunk {
     pub sums: [u64; 4],
     /// Scratch buffer for encoders; not sent.
     pub scratch: Vec<u8>,
+    /// The parts of frames that the current batch's events share; not sent.
+    pub shared: SharedParts,
 }
 
 impl Chunk {
@@ -212,7 +216,7 @@ impl Chunk {
         }
         let (bytes, frames, groups) =
             (self.bytes.clone(), self.frames.clone(), std::mem::take(&mut self.groups));
-        let copy = Chunk { bytes, frames, groups, scratch: Vec::new(), ..*self };
+        let copy = Chunk { bytes, frames, groups, count: self.count, sums: self.sums, ..Chunk::default() };
         self.clear();
         copy
     }

@@ -423,6 +423,7 @@ impl Lane {
                 }
             }
             (AnySink::Network(remote), BranchPayload::Sink { chunk }) => {
+                chunk.shared.begin();
                 for index in batch.alive() {
                     let event = Event { batch, index };
                     match remote.accepts(&event) {
@@ -430,6 +431,7 @@ impl Lane {
                         false => out.counts.dropped[DropReason::Filtered as usize] += 1,
                     }
                 }
+                chunk.shared.end();
             }
             (_, BranchPayload::Delta { scratch, absorbed, filled }) => {
                 let read = self.batch.counts.read > 0 || !batch.rows.is_empty() || !batch.calls.is_empty();

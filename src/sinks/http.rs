@@ -24,6 +24,7 @@ use crate::output::http_client::{
     SHORT_RESPONSE_LIMIT,
 };
 use crate::output::network_sink::{NetworkSink, Request, RequestError, SinkResponse};
+use crate::output::shared_parts::PartFields;
 use crate::output::{AnySink, Chunk, SendError, SinkKind};
 use crate::text::ndjson;
 use crate::text::template::Template;
@@ -475,7 +476,11 @@ impl NetworkSink for HttpSink {
         if !self.fields.is_empty() {
             let mut values = std::mem::take(&mut chunk.scratch);
             values.clear();
-            write_group(&event, &self.fields, &mut values);
+            let fields = PartFields { all: &self.fields, may_read_record: true };
+            chunk.shared.write(&event, fields, &mut values, |out| {
+                write_group(&event, &self.fields, out);
+                0
+            });
             group = chunk.group(&values);
             chunk.scratch = values;
         } else if chunk.groups.is_empty() {

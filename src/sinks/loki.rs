@@ -171,6 +171,27 @@ impl LabelTemplate {
     }
 }
 
+/// The fields that the labels depend on.
+#[derive(Debug)]
+struct LabelFields {
+    all: Vec<Field>,
+    /// Each label is a constant or a single built-in field.
+    are_built_in: bool,
+}
+
+impl LabelFields {
+    fn of(labels: &[LabelTemplate]) -> LabelFields {
+        let is_built_in = |LabelTemplate { template, .. }: &LabelTemplate| {
+            template.as_constant().is_some()
+                || template.as_field().is_some_and(|field| field.known().is_some())
+        };
+        LabelFields {
+            all: labels.iter().flat_map(|label| label.template.fields()).map(|(field, _)| field).collect(),
+            are_built_in: labels.iter().all(is_built_in),
+        }
+    }
+}
+
 /// The `loki` sink.
 #[derive(Debug)]
 pub struct Loki {
@@ -180,6 +201,7 @@ pub struct Loki {
     tenant: Option<Template>,
     /// Sorted by name.
     labels: Vec<LabelTemplate>,
+    label_fields: LabelFields,
     metadata: Vec<LabelTemplate>,
     fields: bool,
     line: LineFormat,
@@ -223,6 +245,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         display_url: client.display_url(&endpoint.url),
         url: endpoint.url,
         tenant: tenant.flatten(),
+        label_fields: LabelFields::of(labels.as_ref()?),
         labels: labels?,
         metadata: metadata?,
         fields: settings.fields.unwrap_or(!holds_all),

@@ -11,7 +11,7 @@ use reqwest::Method;
 use reqwest::header::{CONTENT_ENCODING, CONTENT_TYPE, TE};
 
 use crate::config::{Diags, Settings};
-use crate::event::{BoxFuture, Event, Field, Schema};
+use crate::event::{BoxFuture, Event, Field, RowFlags, Schema};
 use crate::net::otlp::Signal;
 
 use crate::output::delivery::DeliveryOptions;
@@ -20,6 +20,7 @@ use crate::output::http_client::{
     SHORT_RESPONSE_LIMIT,
 };
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
+use crate::output::shared_parts::PartFields;
 use crate::output::{AnySink, Chunk, EventInterest, SendError, SinkKind};
 use crate::text::event_fields;
 use crate::text::event_fields::check_time_is_kept;
@@ -146,6 +147,10 @@ pub struct Otlp {
     protocol: OtlpProtocol,
     compression: Compression,
     resource: Vec<(String, Template)>,
+    /// Whether those templates have fields.
+    has_resource_fields: bool,
+    /// All fields that the resource depends on.
+    resource_fields: Vec<Field>,
     original: bool,
     client: HttpClient,
 }
@@ -200,6 +205,8 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         signal: settings.signal,
         protocol: settings.protocol,
         compression: settings.compression,
+        has_resource_fields: resource.iter().any(|(_, template)| template.as_constant().is_none()),
+        resource_fields: record::resource_fields(&resource),
         resource,
         original: settings.original,
         client,
@@ -339,8 +346,12 @@ impl NetworkSink for Otlp {
             chunk.groups.push(String::new());
         }
         let (id, start) = (event.id(), chunk.bytes.len());
-        let Chunk { bytes, scratch, .. } = chunk;
-        request::write_resource(bytes, |out| record::write_resource(&event, &self.resource, scratch, out));
+        let Chunk { bytes, scratch, shared, .. } = chunk;
+        let may_read_record = event.row().flags.has(RowFlags::EXTRACTED) || self.has_resource_fields;
+        shared.write(&event, PartFields { all: &self.resource_fields, may_read_record }, bytes, |out| {
+            request::write_resource(out, |out| record::write_resource(&event, &self.resource, scratch, out));
+            0
+        });
         match self.signal {
             OtlpSignal::Logs => {
                 request::write_scope(&to_utf8(event_fields::known(&event, Field::LOGGER), scratch), bytes)

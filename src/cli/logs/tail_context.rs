@@ -94,7 +94,7 @@ impl ContextSink {
             }
         }
         let (bytes, groups) = (chunk.bytes.clone(), chunk.groups.clone());
-        Chunk { bytes, frames, groups, count: chunk.count, sums: chunk.sums, scratch: Vec::new() }
+        Chunk { bytes, frames, groups, count: chunk.count, sums: chunk.sums, ..Chunk::default() }
     }
 }
 

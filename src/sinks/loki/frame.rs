@@ -10,6 +10,7 @@ use crate::event::escape::escape_into;
 use crate::event::{Event, EventId, Field, Value};
 use crate::lexer::short_text::PaddedText;
 use crate::output::Chunk;
+use crate::output::shared_parts::PartFields;
 use crate::text::event_fields::{CustomFieldWriter, ShortValue};
 use crate::text::field_names::{NameId, NameTable};
 use crate::text::template::{lossy_utf8, to_utf8, write_value};
@@ -39,7 +40,7 @@ pub(super) fn encode(sink: &Loki, event: &Event<'_>, chunk: &mut Chunk) {
         names.read_keys(event);
         let has_built_in_key = names.keys().iter().any(|key| names[*key].info.is_like_built_in);
         let writer = FrameWriter { sink, event, id, has_built_in_key };
-        writer.write_labels(names, &mut scratch, &mut chunk.bytes);
+        writer.write_shared_labels(names, &mut scratch, chunk);
         let header_len = chunk.bytes.len() - start;
         writer.write_entry(names, &mut scratch, &mut chunk.bytes);
         header_len
@@ -89,12 +90,43 @@ impl<'a> FrameWriter<'a> {
         Some(text)
     }
 
-    /// Writes the stream's labels as a JSON object.
-    fn write_labels(&self, names: &mut NameTable<MetadataName>, scratch: &mut Vec<u8>, out: &mut Vec<u8>) {
+    /// Like [`FrameWriter::write_labels`], but once for all events of a batch that are in one stream.
+    fn write_shared_labels(
+        &self,
+        names: &mut NameTable<MetadataName>,
+        scratch: &mut Vec<u8>,
+        chunk: &mut Chunk,
+    ) {
+        let Loki { labels, label_fields, .. } = self.sink;
+        if labels.len() > u64::BITS as usize {
+            self.write_labels(names, scratch, &mut chunk.bytes);
+            return;
+        }
+
+        let may_read_record = self.has_built_in_key || !label_fields.are_built_in;
+        let fields = PartFields { all: &label_fields.all, may_read_record };
+        let written = chunk
+            .shared
+            .write(self.event, fields, &mut chunk.bytes, |out| self.write_labels(names, scratch, out));
+        for (_, label) in labels.iter().enumerate().filter(|(at, _)| written >> at & 1 != 0) {
+            let name = names.intern_padded(&label.padded_name);
+            names.take(name);
+        }
+    }
+
+    /// Writes the stream's labels as a JSON object. Returns a bit for each of the first 64 that has a value.
+    fn write_labels(
+        &self,
+        names: &mut NameTable<MetadataName>,
+        scratch: &mut Vec<u8>,
+        out: &mut Vec<u8>,
+    ) -> u64 {
         let start = out.len();
-        for label in &self.sink.labels {
+        let mut written = 0;
+        for (at, label) in self.sink.labels.iter().enumerate() {
             if let Some(value) = self.render(label, names, scratch) {
                 write_member(&label.padded_name, value, out);
+                written |= 1u64.unbounded_shl(at as u32);
             }
         }
         if out.len() == start {
@@ -102,6 +134,7 @@ impl<'a> FrameWriter<'a> {
         }
         out[start] = b'{';
         out.push(b'}');
+        written
     }
 
     fn write_entry(&self, names: &mut NameTable<MetadataName>, scratch: &mut Vec<u8>, out: &mut Vec<u8>) {

@@ -47,6 +47,16 @@ thread_local! {
     static LAST_RESOURCE: RefCell<Memo<Vec<u8>>> = RefCell::default();
 }
 
+/// The fields that [`resource`] reads.
+pub fn resource_fields(extra: &[(String, Template)]) -> Vec<Field> {
+    let configured = extra.iter().flat_map(|(_, template)| template.fields()).map(|(field, _)| field);
+    [Field::DEPLOYMENT, Field::CONTAINER, Field::LABELS]
+        .into_iter()
+        .chain(RESOURCE)
+        .chain(configured)
+        .collect()
+}
+
 /// Appends the encoded [`resource`]. It is built only if one of its values differs from the last event's.
 pub fn write_resource(
     event: &Event<'_>,
