@@ -741,9 +741,11 @@ impl Batch {
         row: &Row,
         names: impl IntoIterator<Item = &'n [u8]>,
     ) -> impl Iterator<Item = Value<'_>> {
-        let bit_of = |name: &[u8]| match name.first() {
-            None | Some(b'\\') => u64::MAX,
-            Some(initial) => 1 << (initial % 64),
+        // A key is a name, or the part of one before a dot.
+        let bit_of = |name: &[u8]| match *name {
+            [] | [b'\\', ..] | [_, b'\\', ..] => u64::MAX,
+            [first] | [first, b'.', ..] => 1 << (first % 64),
+            [first, second, ..] => 1 << (first.wrapping_mul(5).wrapping_add(second) % 64),
         };
         let keys = self.record_fields(row).iter().map(|pair| self.text.stored(pair.key));
         let initials = keys.fold(0, |all, key| all | bit_of(key));

@@ -161,7 +161,19 @@ pub fn is_short_and_plain(text: &[u8]) -> bool {
 /// Whether the text is valid UTF-8. Most is ASCII, which takes a fraction of the time to recognise.
 #[inline]
 pub fn is_utf8(text: &[u8]) -> bool {
-    text.is_ascii() || std::str::from_utf8(text).is_ok()
+    is_ascii(text) || std::str::from_utf8(text).is_ok()
+}
+
+/// The standard library tests up to 63 last bytes one by one. Here, the last block overlaps the one before.
+#[inline(always)]
+fn is_ascii(text: &[u8]) -> bool {
+    let is_low = |block: &[u8; BLOCK]| {
+        dispatch!(Level::baseline(), simd => u8x32::from_slice(simd, block).simd_gt(0x7f).to_bitmask()) == 0
+    };
+    match text.last_chunk() {
+        Some(last) => is_low(last) && text.as_chunks().0.iter().all(is_low),
+        None => is_short_and_plain(text) || text.is_ascii(),
+    }
 }
 
 /// Like [`String::from_utf8_lossy`], which takes several times as long for valid text.
@@ -233,8 +245,10 @@ impl PaddedText {
 pub fn append_with<const ROOM: usize>(out: &mut Vec<u8>, write: impl FnOnce(&mut [u8; ROOM]) -> usize) {
     let start = out.len();
     out.extend_from_slice(&[0; ROOM]);
-    let length = out.last_chunk_mut().map_or(0, write);
-    out.truncate(start + length);
+    if let Some(room) = out.last_chunk_mut() {
+        let length = write(room);
+        out.truncate(start + length);
+    }
 }
 
 #[cfg(test)]
@@ -250,6 +264,7 @@ mod tests {
                 text[at] = byte;
                 assert_eq!(leading_digits(&text), if byte.is_ascii_digit() { length } else { at });
                 assert_eq!(find_any(&text, *b"( ]"), b"( ]".contains(&byte).then_some(at));
+                assert_eq!(is_utf8(&text), byte.is_ascii());
                 assert_eq!(find_backslash(&text), (byte == b'\\').then_some(at));
                 assert_eq!(is_short_and_plain(&text), length <= 64 && byte.is_ascii() && !is_stop(&byte));
                 if let Some(block) = text.first_chunk() {

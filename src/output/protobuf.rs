@@ -7,7 +7,7 @@ use crate::lexer::short_text::{BLOCK, PaddedText, append_with};
 pub fn write_varint(mut number: u64, out: &mut Vec<u8>) {
     const MORE: u64 = u64::from_ne_bytes([0x80; 8]);
     if number >> 56 != 0 {
-        out.extend((to_septets(number) | MORE).to_le_bytes());
+        out.extend_from_slice(&(to_septets(number) | MORE).to_le_bytes());
         number >>= 56;
     }
 

@@ -20,6 +20,7 @@ use crate::config::{Diags, Settings};
 use crate::event::{Batch, Cell, DropReason, Field, FieldDemand, Level, RowFlags, Schema, Value, escape};
 use crate::expr::{EvalScratch, Expr, Upstream, report};
 use crate::lexer::literals;
+use crate::lexer::short_text::is_short_and_plain;
 use crate::skipping::{PushdownHint, Requirement, SearchTerms, StageLiterals};
 use crate::stages::watch::{StepList, Steps};
 use context::ContextFilter;
@@ -302,7 +303,7 @@ impl FilterPattern {
     #[inline]
     fn is_in(&self, value: Value<'_>, scratch: &mut Vec<u8>) -> bool {
         match value {
-            Value::Escaped(text) if memchr::memchr(b'\\', text).is_some() => {
+            Value::Escaped(text) if !is_short_and_plain(text) && memchr::memchr(b'\\', text).is_some() => {
                 scratch.clear();
                 escape::unescape_into(text, scratch);
                 self.is_in_plain(scratch)

@@ -9,8 +9,6 @@ use std::collections::HashMap;
 use std::ops::Index;
 use std::rc::Rc;
 
-use rustc_hash::FxHashMap;
-
 use crate::event::{Batch, Event, Field, Span};
 use crate::lexer::short_text::{BLOCK, PaddedText, have_prefix};
 
@@ -23,6 +21,9 @@ const MAX_CHANGES: usize = 32;
 
 /// The index of short names has 2 to the power of this many slots.
 const RECENT_BITS: u32 = 8;
+
+/// Fields are numbered consecutively, so few pipelines have two that share a slot.
+const FIELD_SLOTS: usize = 512;
 
 /// What an encoder derives from a name.
 pub trait NameInfo {
@@ -63,7 +64,8 @@ pub struct NameTable<T> {
     ids: HashMap<Rc<str>, NameId>,
     /// Finds most names faster than `ids`. A name is in the slot of its hash or in the neighbour.
     recent: Box<[RecentName; 1 << RECENT_BITS]>,
-    fields: FxHashMap<Field, NameId>,
+    /// The names of the fields that were written last, by the field's number.
+    fields: Box<[Option<(Field, NameId)>; FIELD_SLOTS]>,
     bytes: usize,
     /// The number of the current event, from 1.
     event: u64,
@@ -82,7 +84,7 @@ impl<T> Default for NameTable<T> {
             recent: Box::new(
                 [RecentName { block: [0; BLOCK], length: u32::MAX, id: NameId(0) }; 1 << RECENT_BITS],
             ),
-            fields: FxHashMap::default(),
+            fields: Box::new([None; FIELD_SLOTS]),
             bytes: 0,
             event: 0,
             keys: Vec::new(),
@@ -187,16 +189,22 @@ impl<T: NameInfo> NameTable<T> {
     }
 
     /// The id of a field's name in this encoder's output. `name` must always give the same name for a field.
-    #[inline]
+    #[inline(always)]
     pub fn field(&mut self, field: Field, name: impl FnOnce() -> Cow<'static, str>) -> NameId {
-        self.fields.get(&field).copied().unwrap_or_else(|| {
-            let id = self.intern(&name());
-            // A custom field has a higher number than the built-in ones.
-            let known = &mut self.entries[id.0 as usize].field;
-            *known = Some(field).max(*known);
-            self.fields.insert(field, id);
-            id
-        })
+        match self.fields[field.number() % FIELD_SLOTS] {
+            Some((known, id)) if known == field => id,
+            _ => self.intern_field(field, &name()),
+        }
+    }
+
+    #[cold]
+    fn intern_field(&mut self, field: Field, name: &str) -> NameId {
+        let id = self.intern(name);
+        // A custom field has a higher number than the built-in ones.
+        let known = &mut self.entries[id.0 as usize].field;
+        *known = Some(field).max(*known);
+        self.fields[field.number() % FIELD_SLOTS] = Some((field, id));
+        id
     }
 
     /// The number of names.

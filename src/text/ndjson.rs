@@ -115,18 +115,18 @@ impl Encoder {
         self.names.begin();
         let (batch, row) = (event.batch, event.row());
         let start = out.len();
-        let mut written = WrittenKeys { reserved: bit("message"), columns: 0, lossy: false };
+        let mut written = WrittenKeys { reserved: const { bit("message") }, columns: 0, lossy: false };
         // Every member starts with a comma; the first comma is replaced by the opening brace.
         let time = row.written_time();
         if time != NO_TIME {
             out.extend_from_slice(b",\"timestamp\":\"");
             self.time.write(time, out);
             out.push(b'"');
-            written.reserved |= bit("timestamp");
+            written.reserved |= const { bit("timestamp") };
         }
         written.lossy = write_head(batch, row, out);
-        written.reserved |=
-            row.level.map_or(0, |_| bit("level")) | row.written_stream().map_or(0, |_| bit("stream"));
+        written.reserved |= row.level.map_or(0, |_| const { bit("level") })
+            | row.written_stream().map_or(0, |_| const { bit("stream") });
         self.write_columns(event, &mut written, out);
         if row.fields_len > 0 {
             let extracted = row.flags.has(RowFlags::EXTRACTED);
@@ -158,7 +158,7 @@ impl Encoder {
         }
         if event.row().flags.has(RowFlags::TRUNCATED) {
             out.extend_from_slice(b",\"cut\":true");
-            written.reserved |= bit("cut");
+            written.reserved |= const { bit("cut") };
         }
         if let Some(at) = position(Field::LOGGER) {
             self.write_column(batch, row, at, written, out);
@@ -276,8 +276,16 @@ pub fn write_head(batch: &Batch, row: &Row, out: &mut Vec<u8>) -> bool {
     lossy
 }
 
-fn bit(name: &str) -> u32 {
-    RESERVED.iter().position(|reserved| *reserved == name).map_or(0, |at| 1 << at)
+/// The bit of a key in [`WrittenKeys::reserved`], or 0.
+const fn bit(name: &str) -> u32 {
+    let mut at = 0;
+    while at < RESERVED.len() {
+        if RESERVED[at].eq_ignore_ascii_case(name) {
+            return 1 << at;
+        }
+        at += 1;
+    }
+    0
 }
 
 /// The key of a column. A user's column with a reserved name gets a prefix, to keep keys unique.

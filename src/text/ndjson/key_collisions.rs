@@ -18,7 +18,7 @@ impl KeyCollisions<'_> {
     /// Whether the field repeats the tool name that was already written.
     pub(super) fn repeats_tool_name(&self, pair: &RecordField) -> bool {
         let Event { batch, index } = *self.event;
-        if self.written.reserved & bit("tool") == 0 || batch.text.stored(pair.key) != b"tool" {
+        if self.written.reserved & const { bit("tool") } == 0 || batch.text.stored(pair.key) != b"tool" {
             return false;
         }
         let plain = |value: Value<'_>| match value {
