@@ -227,6 +227,18 @@ pub(super) trait CompressedMember<R>: Read + Sized {
     fn end(self) -> BufReader<R>;
 }
 
+impl<R: Read + 'static> CompressedMember<R> for GzipMember<R> {
+    fn begin(raw: BufReader<R>) -> Result<Self, (BufReader<R>, io::Error)> {
+        Ok(GzipMember::new(raw))
+    }
+    fn get(&self) -> &R {
+        self.get_ref()
+    }
+    fn end(self) -> BufReader<R> {
+        self.into_inner()
+    }
+}
+
 impl<R: Read> CompressedMember<R> for zstd::Decoder<'static, BufReader<R>> {
     fn begin(raw: BufReader<R>) -> Result<Self, (BufReader<R>, io::Error)> {
         zstd::Decoder::try_with_buffer(raw).map(zstd::Decoder::single_frame)

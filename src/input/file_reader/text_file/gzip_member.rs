@@ -9,8 +9,6 @@ use std::io::{self, BufRead, BufReader, Read};
 
 use flate2::bufread::GzDecoder;
 
-use super::compression::CompressedMember;
-
 /// One for each type of reader is enough.
 const MAX_IDLE: usize = 4;
 
@@ -26,23 +24,23 @@ pub(super) struct GzipMember<R: Read + 'static>(Option<Decoder<R>>);
 /// An idle decoder has no input.
 struct Input<R>(Option<BufReader<R>>);
 
-impl<R: Read + 'static> CompressedMember<R> for GzipMember<R> {
-    fn begin(raw: BufReader<R>) -> Result<Self, (BufReader<R>, io::Error)> {
+impl<R: Read + 'static> GzipMember<R> {
+    pub(super) fn new(raw: BufReader<R>) -> Self {
         let input = Input(Some(raw));
         let Some(mut decoder) = take_idle() else {
-            return Ok(GzipMember(Some(Box::new(GzDecoder::new(input)))));
+            return GzipMember(Some(Box::new(GzDecoder::new(input))));
         };
 
         decoder.reset(input);
-        Ok(GzipMember(Some(decoder)))
+        GzipMember(Some(decoder))
     }
 
-    fn get(&self) -> &R {
+    pub(super) fn get_ref(&self) -> &R {
         let input = self.0.as_ref().and_then(|decoder| decoder.get_ref().0.as_ref());
         input.expect("a member has its input").get_ref()
     }
 
-    fn end(mut self) -> BufReader<R> {
+    pub(super) fn into_inner(mut self) -> BufReader<R> {
         self.0.as_mut().and_then(|decoder| decoder.get_mut().0.take()).expect("a member has its input")
     }
 }
