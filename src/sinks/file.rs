@@ -34,6 +34,7 @@ use crate::telemetry::failpoint;
 use crate::output::line_format::LineFormat;
 use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, FrameResult, SendError, Sink, SinkKind};
 
+mod closed_file;
 mod created_files;
 mod file_set;
 mod manifest;

@@ -7,7 +7,7 @@
 //! * A closed file is synced with the open ones, before the next checkpoint. It may be closed many times until then.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File, Metadata};
+use std::fs::{self, Metadata};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -17,6 +17,7 @@ use std::time::{Duration, Instant, SystemTime};
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::closed_file::{ClosedFile, sync_closed};
 use super::created_files::{CreatedFiles, is_below_folder};
 use super::manifest::hidden_sibling;
 use super::rotated_files::{RotatedFiles, is_older};
@@ -27,7 +28,6 @@ use crate::event::{BoxFuture, Event, FieldDemand, NO_TIME, SECOND, Schema, unix_
 use crate::lexer::percent::encode_unless;
 use crate::output::{Chunk, ChunkOrigin, ChunkResult, Frame, FrameResult, Rejection, SendError, Sink};
 use crate::sorting::{IntoMap as _, SharedSort as _};
-use crate::telemetry::failpoint;
 use crate::text::dated_name::DatedName;
 use crate::text::template::check_fields;
 
@@ -72,7 +72,7 @@ struct SetState {
     /// The files that were used last, and those that await replayed events.
     recent: BTreeMap<String, RecentFile>,
     /// The files that were closed after a write, and not synced since.
-    unsynced: BTreeSet<PathBuf>,
+    unsynced: BTreeSet<ClosedFile>,
     retention_due: Option<Instant>,
     /// When the last write ended, or the sink was opened, in seconds since 1970.
     written_until: i64,
@@ -125,8 +125,8 @@ impl SetState {
         let Some(sink) = file.sink() else { return };
         sink.wait_for_compressor();
 
-        if sink.lock().as_ref().is_some_and(|current| current.regular && current.dirty) {
-            self.unsynced.insert(sink.path.clone());
+        if let Some(current) = sink.lock().as_ref().filter(|current| current.regular && current.dirty) {
+            self.unsynced.insert(ClosedFile::new(&sink.path, &current.file));
         }
         let awaits_replay = sink.lock().as_ref().is_some_and(|current| !current.skip.is_empty());
         file.output = RecentOutput::Closed { saved: sink.save(), awaits_replay };
@@ -353,26 +353,6 @@ impl FileSet {
         Ok(())
     }
 
-    /// Syncs a closed file, unless another program has removed it or taken it over.
-    fn sync_closed(&self, path: PathBuf) -> Result<(), SendError> {
-        self.lock().unsynced.remove(&path);
-        let synced = File::open(&path).and_then(|file| file.sync_data());
-        failpoint::point("file-synced");
-        match synced {
-            Err(cause)
-                if !matches!(
-                    cause.kind(),
-                    ErrorKind::NotFound | ErrorKind::NotADirectory | ErrorKind::PermissionDenied
-                ) =>
-            {
-                let destination = path.display().to_string();
-                self.lock().unsynced.insert(path);
-                Err(SendError::Unreachable { destination, cause })
-            }
-            _ => Ok(()),
-        }
-    }
-
     /// Applies the limits to all files together, except the open ones, and forgets the names that have no file.
     fn expire(&self, state: &mut SetState) -> io::Result<()> {
         let limits = &self.model.settings.rotate;
@@ -565,7 +545,7 @@ impl Sink for FileSet {
         names.iter().try_for_each(|name| self.lock().open_sink(name).map_or(Ok(()), FileSink::sync))?;
 
         // These include any file that was closed meanwhile.
-        let closed = self.lock().unsynced.clone();
-        closed.into_iter().try_for_each(|path| self.sync_closed(path))
+        let closed = std::mem::take(&mut self.lock().unsynced);
+        sync_closed(&closed).inspect_err(|_| self.lock().unsynced.extend(closed))
     }
 }
