@@ -10,6 +10,7 @@ use crate::reading::Layouts;
 use crate::text::human;
 use crate::text::human::table::{Colour, wrap};
 use crate::text::json_yaml::{Members, object, to_json};
+use crate::wording::count;
 
 /// The result for one deployment or file.
 pub(super) struct DoctorReport {
@@ -41,7 +42,7 @@ impl DoctorReport {
         let server: String =
             program.iter().chain(library).map(|one| human::blank_controls(&one.name) + ", ").collect();
         let name = human::blank_controls(&self.deployment.scoped_name());
-        let mut text = format!("{name}: {server}{} records{since}\n", self.evidence.records);
+        let mut text = format!("{name}: {server}{}{since}\n", count(self.evidence.records, "record"));
         if !self.is_server {
             text += "  it does not look like an MCP server";
             if fixes.is_empty() {
