@@ -296,7 +296,8 @@ pub const INTERNAL: &[MetricInfo] = &[
     counter(
         "mcpp_source_http_refused_requests_total",
         &["reason"],
-        "Rejected requests: `busy` (429; `otlp`: 503), `too_large` (413), `unauthorized` (401), \
+        "Rejected requests, and connections that `forward`, `syslog` or `beats` has closed: \
+         `busy` (429; `otlp`: 503), `too_large` (413), `unauthorized` (401), \
          `unreadable` (400, 408, 415), `unsure` (503: not all events were acknowledged).",
     )
     .alert(

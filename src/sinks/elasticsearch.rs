@@ -100,8 +100,8 @@ pub struct ElasticsearchSettings {
     /// such as `event.dataset`, is stored under that name.
     #[serde(default)]
     pub format: DocumentFormat,
-    /// Also store such a field among the record's own, as `mcp.fields.event.dataset` or `record.event.dataset`. Write `false`
-    /// to store it once, unless saved searches use those names.
+    /// Also store a field with an ECS name among the record's own, as `mcp.fields.event.dataset` or `record.event.dataset`.
+    /// Write `false` to store it once, unless saved searches use those names.
     #[serde(default = "crate::config::yes")]
     pub ecs_copies: bool,
     /// Ingest pipeline to apply to documents.

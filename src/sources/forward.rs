@@ -59,7 +59,8 @@ pub const KIND: SourceKind = SourceKind {
 /// the sink's `delivery.linger`. It also needs `fluentd-async`, or else the driver mixes up the acks of the two streams and
 /// repeats lines. The parts of a split line are acked before the last one arrives.
 ///
-/// A message that is unreadable or too large ends its connection, with a warning. At most 4,096 clients are served at once.
+/// A message that is unreadable or too large ends its connection, with a warning. At most 4,096 clients are served at once,
+/// or half the limit on open files; further ones wait.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ForwardSettings {
