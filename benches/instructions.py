@@ -30,6 +30,7 @@ from measure import (
     counting_server,
     expect,
     free_port,
+    kafka_topic,
     received,
 )
 from settings import write_access_log
@@ -73,11 +74,30 @@ def generate(form: str, size: int) -> tuple[str, int]:
     return str(path), json.loads(truth.read_text())["lines"]
 
 
-def to_server(work: str, build: str, size: int) -> Count:
+def forwarding_input(work: str, size: int) -> tuple[str, forwarding.Logs]:
+    """Returns a shipped pipeline, and the logs that it reads.
+
+    All lines are in one pod's file. Several files would take turns in another order in each run, which changes a count by up to 5 %.
+    """
     logs = forwarding.generate(size * 1000 // pods.PODS * forwarding.SIZE_PER_LINE)
+    files = sorted(logs.root.glob("pods/*/*/*.log"))
+    joined = logs.root / "joined" / files[0].relative_to(logs.root)
+    joined.parent.mkdir(parents=True, exist_ok=True)
+    joined.write_bytes(b"".join(file.read_bytes() for file in files))
+
+    text = re.sub(r"(?m)^ +spool: .*$", "", forwarding.shipped(work, str(joined)))
+    return re.sub(rf"(?m)^    {work}:$", r"    spool: false\n    delivery: { linger: 1h }\n\g<0>", text), logs
+
+
+def to_broker(build: str, size: int) -> Count:
+    text, logs = forwarding_input("kafka", size)
+    with kafka_topic(logs.lines) as environment:
+        return Count(count_pipeline(build, text, environment), logs.lines)
+
+
+def to_server(work: str, build: str, size: int) -> Count:
+    text, logs = forwarding_input(work, size)
     port = free_port()
-    text = re.sub(r"(?m)^ +spool: .*$", "", forwarding.shipped(work, logs.cri))
-    text = re.sub(rf"(?m)^    {work}:$", r"    spool: false\n    delivery: { linger: 1h }\n\g<0>", text)
 
     with counting_server(port, pods.MARKER):
         environment = dict.fromkeys(forwarding.ADDRESSES, f"http://127.0.0.1:{port}") | forwarding.AWS_KEY
@@ -126,6 +146,7 @@ def query_service_export(build: str, size: int) -> Count:
 
 WORKS: dict[str, Callable[[str, int], Count]] = {
     **{work: partial(to_server, work) for work in ("http", "elasticsearch", "loki", "otlp", "s3")},
+    "kafka": to_broker,
     "audit": partial(from_docker_log, "pipelines/audit.yaml"),
     "access-log": from_access_log,
     "W2b": partial(from_docker_log, "benches/w2b.yaml"),

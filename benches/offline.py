@@ -109,6 +109,14 @@ def generate(size: int) -> tuple[Path, Truth]:
     return export, json.loads(Path(f"{log}.truth.json").read_text())
 
 
+def measure_duckdb_start(runs: int) -> Figures:
+    """What Python and DuckDB need for an empty export."""
+    empty = DATA / "export-empty.ndjson"
+    empty.touch()
+    line, _ = command("duckdb", empty, 1)
+    return medians(Run(line).wait() for _ in range(runs))
+
+
 def main() -> None:
     programs = ["analyze", "query", "summary"]
     parser = argparse.ArgumentParser(prog="benches/offline.sh")
@@ -135,6 +143,9 @@ def main() -> None:
     for (program, threads), (cpu, wall, memory) in figures.items():
         peer, alone = figures["duckdb", threads].cpu, figures[program, 1].wall
         print(f"{program:<9}{threads:>7}{size / cpu:>10.0f}{peer / cpu:>14.2f}{wall:>9.2f}{alone / wall:>18.2f}{memory:>5.0f}")
+
+    start = measure_duckdb_start(args.runs).cpu
+    print(f"duckdb without its start of {start:.2f} CPU-s: {size / (figures['duckdb', 1].cpu - start):.0f} MB/CPU-s with one thread")
 
 
 if __name__ == "__main__":
