@@ -39,6 +39,9 @@ class UnlabelledProject(Case):
         self.enterContext(contextlib.chdir(self.folder))
         self.env["MCPP_DATA_DIR"] = str(self.dir / "state")
 
+        others = [server["name"] for server in json.loads(self.mcpp("list", "--format", "json"))]
+        self.assertEqual(others, [], "these tests need an engine without labelled containers; remove them")
+
     def compose(self, *arguments: object) -> str:
         return run(conda_program("docker-compose"), *arguments, env=self.env)
 
