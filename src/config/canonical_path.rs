@@ -8,7 +8,7 @@ use std::path::{Component, Path, PathBuf};
 pub const ANY_VALUE: &str = "\u{fffd}";
 
 /// Identifies an existing file, whichever path or link leads to it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Inode {
     device: u64,
     number: u64,
@@ -23,6 +23,11 @@ impl Inode {
     /// The file at `path`, following symlinks.
     pub fn from_path(path: &Path) -> Option<Inode> {
         path.metadata().ok().as_ref().map(Inode::from_metadata)
+    }
+
+    /// The number of the file system that has the file.
+    pub fn device(self) -> u64 {
+        self.device
     }
 }
 

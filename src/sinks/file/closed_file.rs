@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use crate::config::canonical_path::Inode;
 use crate::output::SendError;
 use crate::telemetry::failpoint;
 
@@ -13,56 +13,55 @@ use crate::telemetry::failpoint;
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ClosedFile {
     path: PathBuf,
-    place: Option<DiskPlace>,
+    inode: Option<Inode>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct DiskPlace {
-    device: u64,
-    inode: u64,
-}
-
-impl DiskPlace {
-    fn of(file: &File) -> Option<DiskPlace> {
-        let metadata = file.metadata().ok()?;
-        Some(DiskPlace { device: metadata.dev(), inode: metadata.ino() })
-    }
+/// What a sync has made durable.
+#[derive(Debug, PartialEq)]
+enum Synced {
+    File,
+    FileSystem,
 }
 
 impl ClosedFile {
     pub fn new(path: &Path, file: &File) -> ClosedFile {
-        ClosedFile { path: path.to_owned(), place: DiskPlace::of(file) }
+        ClosedFile { path: path.to_owned(), inode: inode_of(file) }
     }
 
-    /// Returns `None` if the path no longer leads to this file.
-    fn reopen(&self) -> Option<File> {
-        let file = File::open(&self.path).ok()?;
-        (DiskPlace::of(&file)? == self.place?).then_some(file)
+    /// Syncs the whole file system if the path no longer leads to this file.
+    fn sync(&self) -> io::Result<Synced> {
+        if let Ok(file) = File::open(&self.path)
+            && self.inode.is_some()
+            && inode_of(&file) == self.inode
+        {
+            return file.sync_data().map(|()| Synced::File);
+        }
+        sync_file_system(&self.path).map(|()| Synced::FileSystem)
     }
 }
 
-/// Makes the files' writes durable. For a file that cannot be found, it syncs the whole file system.
+fn inode_of(file: &File) -> Option<Inode> {
+    file.metadata().ok().as_ref().map(Inode::from_metadata)
+}
+
+/// Makes the files' writes durable.
 pub(super) fn sync_closed(files: &BTreeSet<ClosedFile>) -> Result<(), SendError> {
     let mut synced_devices = Vec::new();
 
     for closed in files {
-        let device = closed.place.map(|place| place.device);
+        let device = closed.inode.map(Inode::device);
         if device.is_some_and(|device| synced_devices.contains(&device)) {
             continue;
         }
 
-        let synced = match closed.reopen() {
-            Some(file) => file.sync_data(),
-            None => {
-                synced_devices.extend(device);
-                sync_file_system(&closed.path)
-            }
-        };
-        failpoint::point("file-synced");
-        synced.map_err(|cause| SendError::Unreachable {
+        let synced = closed.sync().map_err(|cause| SendError::Unreachable {
             destination: closed.path.display().to_string(),
             cause,
         })?;
+        failpoint::point("file-synced");
+        if synced == Synced::FileSystem {
+            synced_devices.extend(device);
+        }
     }
     Ok(())
 }
@@ -96,17 +95,14 @@ mod tests {
         let folder = dir.path().join("out");
         let path = folder.join("app.json");
         fs::create_dir(&folder).unwrap();
-        let files = BTreeSet::from([ClosedFile::new(&path, &File::create(&path).unwrap())]);
-        let is_found = || files.first().unwrap().reopen().is_some();
-        assert!(is_found());
+        let closed = ClosedFile::new(&path, &File::create(&path).unwrap());
+        assert_eq!(closed.sync().unwrap(), Synced::File);
 
         fs::rename(&path, folder.join("app.json.1")).unwrap();
         File::create(&path).unwrap();
-        assert!(!is_found());
-        sync_closed(&files).unwrap();
+        assert_eq!(closed.sync().unwrap(), Synced::FileSystem);
 
         fs::rename(&folder, dir.path().join("old")).unwrap();
-        assert!(!is_found());
-        sync_closed(&files).unwrap();
+        assert_eq!(closed.sync().unwrap(), Synced::FileSystem);
     }
 }
