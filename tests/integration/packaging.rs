@@ -112,7 +112,16 @@ static STATIC_MCPP: LazyLock<String> = LazyLock::new(|| {
     let modified = |path: &Path| std::fs::metadata(path).and_then(|file| file.modified()).ok();
     if modified(&output) <= modified(dynamic) {
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/packaging/build-static");
-        let built = Command::new(script).args(["--profile", "dev"]).output().unwrap();
+        let mut build = Command::new(script);
+        // Cargo sets these for a test. The build script of ring watches them, so everything would be compiled again.
+        for (name, _) in std::env::vars_os() {
+            if ["CARGO_MANIFEST_", "CARGO_PKG_"].iter().any(|start| name.to_string_lossy().starts_with(start))
+            {
+                build.env_remove(name);
+            }
+        }
+
+        let built = build.args(["--profile", "dev"]).output().unwrap();
         assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
     }
     output.to_str().unwrap().to_owned()
