@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use crate::event::ErrorClass;
-use crate::lexer::pattern;
+use crate::lexer::{literals, pattern};
 use crate::sorting::SharedSort as _;
 
 /// Whether a cause is only the class of a failure without a text: `lost`, `protocol (HTTP 500)`.
 pub fn is_class(text: &str) -> bool {
-    ErrorClass::parse(text.split_once(" (HTTP ").map_or(text, |(class, _)| class).as_bytes()).is_some()
+    ErrorClass::parse(literals::split_once(text, " (HTTP ").map_or(text, |(class, _)| class).as_bytes())
+        .is_some()
 }
 
 /// The words of a text's pattern. The exception's type is omitted, because the layers of a server log one failure with and

@@ -742,10 +742,16 @@ impl Batch {
         names: impl IntoIterator<Item = &'n [u8]>,
     ) -> impl Iterator<Item = Value<'_>> {
         // A key is a name, or the part of one before a dot.
-        let bit_of = |name: &[u8]| match *name {
-            [] | [b'\\', ..] | [_, b'\\', ..] => u64::MAX,
-            [first] | [first, b'.', ..] => 1 << (first % 64),
-            [first, second, ..] => 1 << (first.wrapping_mul(5).wrapping_add(second) % 64),
+        let bit_of = |name: &[u8]| {
+            let mut hash = 0_u8;
+            for &byte in name.iter().take(3) {
+                match byte {
+                    b'\\' => return u64::MAX,
+                    b'.' => break,
+                    _ => hash = hash.wrapping_mul(5).wrapping_add(byte),
+                }
+            }
+            1 << (hash % 64)
         };
         let keys = self.record_fields(row).iter().map(|pair| self.text.stored(pair.key));
         let initials = keys.fold(0, |all, key| all | bit_of(key));

@@ -14,8 +14,7 @@ pub fn find(text: &[u8], needle: &[u8]) -> Option<usize> {
     };
     let ends = &text[needle.len() - 1..];
     let Some(last_start) = places.checked_sub(16) else {
-        return (0..places)
-            .find(|at| (text[*at] == first) & (ends[*at] == last) && text[*at..].starts_with(needle));
+        return text.windows(needle.len()).position(|word| word[0] == first && word == needle);
     };
 
     let mut start = 0;

@@ -111,8 +111,9 @@ impl Doubt {
         let has = |field| batch.assigned_value(at, field) != Value::Missing;
         // A call's result is read from its message, whatever words that has.
         let seems_error = || {
-            let text = before_protocol_message(batch.text.stored(row.raw));
-            place_of_error(text) > Place::Elsewhere && !has(Field::TOOL_NAME) && !has(Field::TOOL_ERROR)
+            !has(Field::TOOL_NAME)
+                && !has(Field::TOOL_ERROR)
+                && place_of_error(before_protocol_message(batch.text.stored(row.raw))) > Place::Elsewhere
         };
         match self {
             Doubt::UnmarkedError => row.level.is_none() && seems_error() && !has_stated(batch, at, is_level),

@@ -1114,8 +1114,11 @@ fn several_fields_are_found_like_single_ones() {
         r#"{"a":1,"b":{"c":2},"a":3}"#,
         r#"{"\u0061":1}"#,
         r#"{"":{"c":4}}"#,
+        r#"{"er":{"c":5},"record":6}"#,
+        r#"{"re\u0061son":7}"#,
+        r#"{"rea\u0073on":8}"#,
     ]);
-    let names = ["x", "b.c", "a", "", ".c"].map(str::as_bytes);
+    let names = ["x", "b.c", "a", "", ".c", "er.c", "reason"].map(str::as_bytes);
     for row in &batch.rows {
         let mut single = names.map(|name| batch.own_value(row, name)).to_vec();
         single.retain(|value| *value != crate::event::Value::Missing);
