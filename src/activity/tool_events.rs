@@ -3,6 +3,7 @@
 //! `extract: tools` puts each of these on exactly one event, so every count is a plain sum.
 
 use crate::event::{Batch, Cell, Cursor, ErrorClass, Field, Nanos, Value};
+use crate::lexer::short_text::is_short_and_plain;
 use crate::text::template::write_value;
 
 /// The contribution of one event to the counts of its tool.
@@ -27,12 +28,15 @@ impl ToolEvent {
             Cell::Missing => batch.value(self.index, Field::TOOL_NAME),
             cell => batch.cell_value(cell),
         };
-        if let Value::Text(name) = value {
-            return name;
+        match value {
+            Value::Text(name) => name,
+            Value::Escaped(name) if is_short_and_plain(name) => name,
+            _ => {
+                scratch.clear();
+                write_value(value, scratch);
+                scratch
+            }
         }
-        scratch.clear();
-        write_value(value, scratch);
-        scratch
     }
 }
 

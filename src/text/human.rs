@@ -533,11 +533,11 @@ impl<'a> ToolSummary<'a> {
         }
         let (mut rest, mut named, mut words) = (message, false, 0);
         while let Some(word) = rest.split_ascii_whitespace().next() {
-            let bare = word.trim_matches(|c: char| "'\"`[]():,.".contains(c));
+            let bare = word.trim_matches(['\'', '"', '`', '[', ']', '(', ')', ':', ',', '.']);
             let is_name = |text: &str| text == self.name;
             let is_filler = |text: &str| {
-                let text = text.to_ascii_lowercase();
-                FILLER_WORDS.contains(&&*text) || self.duration.is_some() && DURATION_WORDS.contains(&&*text)
+                let is_among = |words: &[&str]| words.iter().any(|word| word.eq_ignore_ascii_case(text));
+                is_among(&FILLER_WORDS) || self.duration.is_some() && is_among(&DURATION_WORDS)
             };
             let is_time = |text: &str| self.duration.is_some() && is_duration(text);
             let known = match bare.split_once('=') {
