@@ -26,18 +26,20 @@ const STRIDE: usize = 128;
 /// Unescapes the start of a long text, as far as its escapes stand for ASCII. Returns the rest.
 #[inline(always)]
 fn unescape_long<'a, S: Simd>(simd: S, mut s: &'a [u8], out: &mut Vec<u8>) -> &'a [u8] {
-    let mut end = out.len();
-    out.resize(end + s.len(), 0);
-    let room = out.as_mut_slice();
+    out.reserve(s.len());
     while let Some(block) = s.first_chunk::<{ STRIDE + 6 }>() {
-        room[end..end + STRIDE].copy_from_slice(&block[..STRIDE]);
         let low = u8x64::from_slice(simd, &block[..64]).simd_eq(b'\\').to_bitmask();
         let high = u8x64::from_slice(simd, &block[64..STRIDE]).simd_eq(b'\\').to_bitmask();
         let at = (u128::from(high) << 64 | u128::from(low)).trailing_zeros() as usize;
-        (s, end) = (&s[at..], end + at);
+
+        let end = out.len() + at;
+        out.extend_from_slice(&block[..STRIDE]);
+        out.truncate(end);
+        s = &s[at..];
         if at == STRIDE {
             continue;
         }
+
         let (byte, length) = match UNESCAPED[usize::from(block[at + 1])] {
             0 if block[at + 1] == b'u'
                 && let Some(ascii @ ..0x80) = hex4(&block[at + 2..]) =>
@@ -47,10 +49,9 @@ fn unescape_long<'a, S: Simd>(simd: S, mut s: &'a [u8], out: &mut Vec<u8>) -> &'
             0 => break,
             byte => (byte, 2),
         };
-        room[end] = byte;
-        (s, end) = (&s[length..], end + 1);
+        out.push(byte);
+        s = &s[length..];
     }
-    out.truncate(end);
     s
 }
 
