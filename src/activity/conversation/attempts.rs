@@ -302,6 +302,9 @@ pub struct AttemptHistory {
     last_tools: Option<Nanos>,
     /// The latest sign that some requests get nothing although the server works: a refusal or an empty list that was no outage.
     last_mixed: Option<Nanos>,
+    /// The latest window with both a success and such a failure. An outage begins like that too, so only a later success makes
+    /// it such a sign.
+    maybe_mixed: Option<Nanos>,
     /// Whether these are the attempts of one kind of client.
     is_one_kind: bool,
 }
@@ -364,10 +367,14 @@ impl AttemptHistory {
         let latest = self.served.entry(step).or_default();
         *latest = end.max(*latest);
 
+        let confirmed = self.maybe_mixed.take_if(|mixed| *mixed < end);
+        self.last_mixed = self.last_mixed.max(confirmed);
+
         self.failed.retain(|(time, own), failed| {
             let has_ended = *time <= end && step.ends(*own, self.is_one_kind);
             if has_ended && failed.is_refusal_or_empty_list() {
-                self.last_mixed = self.last_mixed.max(Some(end));
+                let sign = if *time < end { &mut self.last_mixed } else { &mut self.maybe_mixed };
+                *sign = Some(end).max(*sign);
             }
             !has_ended
         });
@@ -378,7 +385,8 @@ impl AttemptHistory {
         if !self.served.iter().any(|(served, time)| *time >= end && served.ends(step, self.is_one_kind)) {
             self.failed.entry((end, step)).or_default().merge(failed);
         } else if failed.is_refusal_or_empty_list() {
-            self.last_mixed = self.last_mixed.max(Some(end));
+            let sign = if end < self.last_success() { &mut self.last_mixed } else { &mut self.maybe_mixed };
+            *sign = Some(end).max(*sign);
         }
     }
 
@@ -436,6 +444,7 @@ impl AttemptHistory {
     pub fn rewind(&mut self, by: Nanos) {
         self.served.values_mut().for_each(|time| *time -= by);
         self.last_mixed = self.last_mixed.map(|last| last - by);
+        self.maybe_mixed = self.maybe_mixed.map(|last| last - by);
         self.progress.clear();
 
         for ((end, step), mut failed) in std::mem::take(&mut self.failed) {

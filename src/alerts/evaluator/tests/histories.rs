@@ -472,9 +472,12 @@ fn check(scenario: &Scenario, stages: &[Stage; 2]) -> Result<(), String> {
     }
 }
 
+fn reading_stages() -> [Stage; 2] {
+    [("parse", "auto"), ("extract", "tools")].map(|(kind, how)| testing::stage(kind, how.into()).unwrap())
+}
+
 fn check_histories(count: u64) {
-    let stages = [("parse", "auto"), ("extract", "tools")]
-        .map(|(kind, how)| testing::stage(kind, how.into()).unwrap());
+    let stages = reading_stages();
     let fault_of = |seed| {
         let scenario = Scenario::generate(seed);
         check(&scenario, &stages).err().map(|fault| format!("{seed}: {fault}; {scenario:?}"))
@@ -486,6 +489,24 @@ fn check_histories(count: u64) {
 #[test]
 fn each_outage_of_a_hundred_histories_pages_and_nothing_else_does() {
     check_histories(100);
+}
+
+#[test]
+fn an_outage_pages_if_its_first_refusals_share_a_window_with_successes() {
+    for step in [ProtocolStep::SignIn, ProtocolStep::Request("initialize")] {
+        for work in ["tools/call", "resources/read"] {
+            let fault = Some((step, Failure::Status(401)));
+            let scenario = Scenario {
+                fault,
+                work,
+                tools: 1,
+                interval: 2 * SECOND,
+                reconnects: true,
+                harmless: Vec::new(),
+            };
+            assert_eq!(check(&scenario, &reading_stages()), Ok(()), "{scenario:?}");
+        }
+    }
 }
 
 #[test]
