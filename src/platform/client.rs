@@ -338,6 +338,11 @@ impl Response {
         self.head.status
     }
 
+    /// The second in which the engine answered, by its own clock.
+    pub fn date(&self) -> Option<crate::event::Nanos> {
+        chrono::DateTime::parse_from_rfc2822(self.head.date.as_deref()?).ok()?.timestamp_nanos_opt()
+    }
+
     /// Turns a non-2xx response into the matching error, with the engine's message.
     pub async fn error_for_status(self) -> Result<Response, ClientError> {
         if (200..300).contains(&self.status()) {

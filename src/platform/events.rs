@@ -1,7 +1,10 @@
 //! The container engine's event stream.
 //!
 //! * A malformed line is skipped and never ends the stream.
+//! * A stream has each event once, although some versions of Podman repeat them.
 //! * The stream ends when the engine stops; the caller resumes it with `since`.
+
+mod replay;
 
 use std::collections::HashMap;
 
@@ -11,7 +14,8 @@ use crate::event::Nanos;
 use crate::lexer::percent::percent_encode;
 
 use super::api_types::EventLine;
-use super::client::{Client, ClientError, EngineProduct, ReadTimeout, Response, ResponseBody};
+use super::client::{Client, ClientError, EngineProduct, ReadTimeout, ResponseBody};
+use replay::{SeenEvents, replays_events};
 
 const MAX_LINE_BYTES: usize = 1 << 20;
 
@@ -75,7 +79,7 @@ impl ContainerEvent {
 }
 
 /// The type of a container event.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum ContainerAction {
     /// Created, but not started yet.
     Create,
@@ -161,6 +165,8 @@ struct ContainerEvents {
     /// The current line exceeds [`MAX_LINE_BYTES`] and is being skipped.
     skipping: bool,
     health: LastHealth,
+    /// Kept only if the engine may send events again.
+    seen: Option<SeenEvents>,
 }
 
 impl ContainerEvents {
@@ -175,6 +181,7 @@ impl ContainerEvents {
                     continue;
                 }
                 if let Some(event) = ContainerEvent::from_line(&line)
+                    && !self.seen.as_mut().is_some_and(|seen| seen.is_replayed(&event))
                     && !self.health.is_repeat(&event)
                 {
                     return Ok(Some(event));
@@ -213,9 +220,12 @@ impl Client {
             }
         }
         let wait = if until.is_some() { ReadTimeout::Enabled } else { ReadTimeout::Disabled };
-        let Response { body, .. } = self.get(&path, wait).await?.error_for_status().await?;
+        let response = self.get(&path, wait).await?.error_for_status().await?;
+
+        let may_replay = self.product() == EngineProduct::Podman && replays_events(self.version());
         let reader = ContainerEvents {
-            body,
+            seen: may_replay.then(|| SeenEvents::new(since.or(response.date()))),
+            body: response.body,
             pending: Vec::new(),
             scanned: 0,
             skipping: false,

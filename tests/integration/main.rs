@@ -89,6 +89,7 @@ mod pipeline_tests;
 mod pipelines;
 mod platform;
 mod pod_lives;
+mod podman_events;
 mod podman_rotation;
 mod prometheus;
 mod promql;

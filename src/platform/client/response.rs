@@ -84,6 +84,8 @@ pub(super) struct Head {
     pub(super) api_version: Option<String>,
     /// `Libpod-Api-Version`, which only Podman sends.
     pub(super) podman_version: Option<String>,
+    /// `Date`: the engine's clock.
+    pub(super) date: Option<String>,
 }
 
 /// Sends a GET request. Returns once the headers have arrived.
@@ -141,7 +143,12 @@ fn parse_headers(bytes: &[u8]) -> io::Result<Option<(Head, BodyFraming, usize)>>
         let header = parsed.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name))?;
         Some(String::from_utf8_lossy(header.value.trim_ascii()).into_owned())
     };
-    let head = Head { status, api_version: text("api-version"), podman_version: text("libpod-api-version") };
+    let head = Head {
+        status,
+        api_version: text("api-version"),
+        podman_version: text("libpod-api-version"),
+        date: text("date"),
+    };
     if matches!(status, 204 | 304) {
         // These have no body, regardless of `Content-Length`.
         return Ok(Some((head, BodyFraming::Length(0), length)));

@@ -40,7 +40,8 @@ pub fn pem(name: &str) -> String {
     format!("{}/fixtures/tls/{name}.pem", env!("CARGO_MANIFEST_DIR"))
 }
 
-struct KilledOnDrop(Child);
+/// A process that ends with the test.
+pub struct KilledOnDrop(pub Child);
 
 impl Drop for KilledOnDrop {
     fn drop(&mut self) {

@@ -53,6 +53,11 @@ pub fn engine_at(host: impl Into<String>) -> Engine {
     Engine { host: host.into(), podman: false }
 }
 
+/// The same for a service of Podman.
+pub fn podman_at(host: impl Into<String>) -> Engine {
+    Engine { host: host.into(), podman: true }
+}
+
 impl Engine {
     /// The address, in the form that `DOCKER_HOST` and `--host` accept.
     pub fn host(&self) -> &str {
