@@ -10,7 +10,7 @@ use std::collections::HashMap;
 
 use tokio_stream::Stream;
 
-use crate::event::Nanos;
+use crate::event::{Nanos, unix_now};
 use crate::lexer::percent::percent_encode;
 
 use super::api_types::EventLine;
@@ -181,7 +181,7 @@ impl ContainerEvents {
                     continue;
                 }
                 if let Some(event) = ContainerEvent::from_line(&line)
-                    && !self.seen.as_mut().is_some_and(|seen| seen.is_replayed(&event))
+                    && !self.seen.as_mut().is_some_and(|seen| seen.is_replayed(&event, unix_now()))
                     && !self.health.is_repeat(&event)
                 {
                     return Ok(Some(event));

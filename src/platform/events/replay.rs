@@ -34,10 +34,11 @@ impl SeenEvents {
     }
 
     /// Records an event, and returns whether the stream has had it, or has started after it.
-    pub(super) fn is_replayed(&mut self, event: &ContainerEvent) -> bool {
+    pub(super) fn is_replayed(&mut self, event: &ContainerEvent, now: Nanos) -> bool {
         // A container can do the same thing twice within a second.
         let Some(time) = event.time.filter(|time| time % SECOND != 0) else { return false };
-        if self.start.is_some_and(|start| time < start) {
+        // If the clock was set back, new events seem to precede the start too.
+        if self.start.is_some_and(|start| time < start && start <= now) {
             return true;
         }
 
@@ -72,8 +73,14 @@ mod tests {
             ("a", ContainerAction::Start, SECOND, false),
         ] {
             let event = event(id, action, time);
-            assert_eq!(seen.is_replayed(&event), is_replayed, "{event:?}");
+            assert_eq!(seen.is_replayed(&event, 2 * SECOND), is_replayed, "{event:?}");
         }
+    }
+
+    #[test]
+    fn a_clock_that_was_set_back_hides_no_event() {
+        let mut seen = SeenEvents::new(Some(100));
+        assert!(!seen.is_replayed(&event("a", ContainerAction::Die, 40), 50));
     }
 
     #[test]
@@ -82,8 +89,8 @@ mod tests {
         let start = |number: usize| event("a", ContainerAction::Start, number as Nanos);
         let last = 3 * REMEMBERED + 10;
 
-        assert!((1..=last).all(|number| !seen.is_replayed(&start(number))));
-        assert!((last - REMEMBERED..=last).all(|number| seen.is_replayed(&start(number))));
+        assert!((1..=last).all(|number| !seen.is_replayed(&start(number), SECOND)));
+        assert!((last - REMEMBERED..=last).all(|number| seen.is_replayed(&start(number), SECOND)));
         assert!(seen.older.len() + seen.newer.len() <= 2 * REMEMBERED);
     }
 }
