@@ -527,3 +527,23 @@ fn an_indented_or_empty_error_in_a_table_stays_a_record() {
     let events = run_on(log, &["logs", "--format=json"]).json();
     assert_eq!(column(&events, "level"), json!(["INFO", "ERROR", "INFO", "ERROR"]));
 }
+
+#[test]
+fn the_crashes_of_two_replicas_stay_apart_whatever_their_field_is_called() {
+    let log = (line("INFO") + "\n").repeat(4) + TRACEBACK;
+    for field in ["pod_name", "file", "ContainerGroupName_s"] {
+        let rows = Vec::from_iter(log.lines().flat_map(|text| [("shop-a", text), ("shop-b", text)]));
+        let time = |row: usize| format!("2026-05-04T15:00:00.{row:03}Z");
+        let mut table = format!("at,{field},out\n");
+        let mut records = Vec::new();
+        for (row, (replica, text)) in rows.iter().enumerate() {
+            table += &format!("{},{replica},\"{}\"\n", time(row), text.replace('"', "\"\""));
+            records.push(json!({ "at": time(row), field: replica, "out": text }));
+        }
+
+        for form in [table, json!({ "page": { "items": records } }).to_string(), to_lines(records)] {
+            let errors = run_on(&form, &["logs", "--format=json", "--level=error"]).messages();
+            assert_eq!(errors, [TRACEBACK, TRACEBACK], "{form}");
+        }
+    }
+}

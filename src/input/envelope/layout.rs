@@ -131,6 +131,12 @@ impl EnvelopeLayout {
         }
     }
 
+    /// Adds fields that tell writers apart.
+    pub fn add_writers(&mut self, names: Vec<String>) {
+        self.parts.entry(Part::Writer).or_default().extend(names);
+        self.all_names.take();
+    }
+
     /// The names that a part may have.
     pub fn names(&self, part: Part) -> impl Iterator<Item = &str> {
         self.part_names(part).into_iter().flat_map(|all| &all.names).map(|(name, _)| name.as_str())

@@ -219,6 +219,11 @@ pub fn find_fields(sample: &[&[u8]]) -> EnvelopeFields {
     EnvelopeFields { line, time, level, server: None }
 }
 
+/// The fields beside `line` that tell the writers of a sample of JSON records apart.
+pub fn find_writers(sample: &[&[u8]], line: &str) -> Vec<String> {
+    find_writer_fields(&to_records(sample), &[LinePlace::Field(line.to_owned())], None)
+}
+
 fn to_records<'a>(sample: &[&'a [u8]]) -> Vec<SampledRecord<'a>> {
     let texts = sample.iter().filter(|text| !text.trim_ascii().is_empty());
     let to_record = |text: &&'a [u8]| {
@@ -407,6 +412,7 @@ fn find_writer_fields(
         lines.iter().all(|place| matches!(place, LinePlace::Field(line) if is_other(line)))
     };
     let is_name = |value: &Vec<u8>| {
+        // An empty value counts as a number, so a column that frames leave empty tells nobody apart.
         !value.starts_with(b"{")
             && !value.iter().all(u8::is_ascii_digit)
             && Level::parse(value).is_none()

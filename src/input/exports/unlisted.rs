@@ -9,7 +9,7 @@ use crate::input::envelope::catalog::{CATALOG, Form};
 use crate::input::envelope::fields::{Fields, Value};
 use crate::input::envelope::layout::Part;
 use crate::input::envelope::parts::Parts;
-use crate::input::envelope::sample::find_fields;
+use crate::input::envelope::sample::{find_fields, find_writers};
 use crate::lexer::json;
 use crate::lexer::json_nesting::{ByteRole, Nesting};
 use crate::lexer::timestamp::{parse_time, parse_time_prefix};
@@ -63,10 +63,17 @@ impl Sample {
     }
 
     fn find_fields(&self) -> EnvelopeFields {
-        let texts =
-            Vec::from_iter(self.records.iter().map(|record| Value::Object(record.clone()).to_string()));
-        let texts = Vec::from_iter(texts.iter().map(String::as_bytes));
-        find_fields(&texts)
+        find_fields(&Vec::from_iter(self.to_json().iter().map(String::as_bytes)))
+    }
+
+    fn find_writers(&self, form: &Form) -> Vec<String> {
+        let is_used = |name: &&str| self.records.iter().any(|record| record.get(name).is_some());
+        let Some(line) = form.layout.names(Part::Line).find(is_used) else { return Vec::new() };
+        find_writers(&Vec::from_iter(self.to_json().iter().map(String::as_bytes)), line)
+    }
+
+    fn to_json(&self) -> Vec<String> {
+        self.records.iter().map(|record| Value::Object(record.clone()).to_string()).collect()
     }
 }
 
@@ -108,6 +115,7 @@ pub(super) fn detect(head: &[u8], options: &ExportOptions) -> Option<Export> {
         let form = export.form.to_mut();
         form.layout.prefer(&found);
         form.layout.prefer(&options.named);
+        form.layout.add_writers(sample.find_writers(form));
         form.layout.is_inferred = true;
         let has_time = sample.has(form, Part::Time);
         let has_text = has_line || sample.has(form, Part::Line);
