@@ -493,9 +493,11 @@ fn a_blank_row_joins_only_if_it_differs_as_the_records_rows_do() {
 
 #[test]
 fn a_blank_row_with_a_failure_stays_although_the_records_rows_differ() {
-    for [first, last, blank] in
-        [[json!(200), json!(204), json!(500)], ["a1", "b2", "db down"].map(Value::from)]
-    {
+    for [first, last, blank] in [
+        [200, 204, 500].map(Value::from),
+        [200, 404, 500].map(Value::from),
+        ["a1", "b2", "db down"].map(Value::from),
+    ] {
         let rows =
             [(line("ERROR"), first), ("    at pay (shop.js:1:2)".to_owned(), last), (String::new(), blank)];
         let log = to_lines(rows.map(|(text, outcome)| json!({ "message": text, "outcome": outcome })));
@@ -545,5 +547,31 @@ fn the_crashes_of_two_replicas_stay_apart_whatever_their_field_is_called() {
             let errors = run_on(&form, &["logs", "--format=json", "--level=error"]).messages();
             assert_eq!(errors, [TRACEBACK, TRACEBACK], "{form}");
         }
+    }
+}
+
+#[test]
+fn a_serious_row_does_not_vanish_in_a_record_without_a_header() {
+    let exception = [("error", "java.lang.IllegalStateException: x"), ("error", "\tat a.B.c(B.java:1)")];
+    let node = [("info", "/app/a.js:3"), ("error", "  throw new Error('x');"), ("info", "  ^")];
+    for (rows, levels) in [
+        (vec![("info", "/app/a.js:3"), ("error", "  disk is full")], json!(["ERROR"])),
+        (
+            [&exception[..], &[("fatal", "Caused by: java.lang.OutOfMemoryError")]].concat(),
+            json!(["ERROR", "FATAL"]),
+        ),
+        (
+            [&node[..], &[("error", "Error: x"), ("info", "    at b (/app/a.js:3:9)")]].concat(),
+            json!(["ERROR"]),
+        ),
+    ] {
+        let start = line("INFO");
+        let rows = [vec![("info", start.as_str()); 9], vec![("info", "plain")], rows].concat();
+        let log = to_lines(rows.iter().map(
+            |(level, text)| json!({ "timestamp": "2026-05-04T15:00:00Z", "level": level, "message": text }),
+        ));
+
+        let events = run_on(&log, &["logs", "--format=json", "--level=error"]).json();
+        assert_eq!(column(&events, "level"), levels, "{log}");
     }
 }

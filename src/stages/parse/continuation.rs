@@ -173,9 +173,10 @@ impl ContinuationState {
         }
     }
 
-    /// The same, or the record starts like Node's report, which only a later line shows to be one.
-    pub fn may_be_crash(&self) -> bool {
-        self.is_crash() || self.kind == RecordClass::Node
+    /// The same, or the record starts like Node's report and its latest line throws. The caret that proves it comes later.
+    pub fn may_be_crash(&self, line: &[u8]) -> bool {
+        let throws = || line.trim_ascii_start().starts_with(b"throw ");
+        self.is_crash() || self.kind == RecordClass::Node && throws()
     }
 
     /// Whether the record definitely ends before a line that starts with a digit or brace (a possible header) or, if
@@ -466,10 +467,13 @@ impl ContinuationState {
                 if is_strong_continuation(line) {
                     return true;
                 }
+                // Node prints no caret below minified code. Without one, a JSON line is a record, not a thrown value.
+                let is_json = self.phase != Phase::AfterCaret && line.starts_with(b"{\"");
                 return immediate
                     && !self.told
+                    && !is_json
                     && !is_tool_line(line)
-                    && (self.phase != Phase::AfterCaret || !formats::has_header(line));
+                    && !formats::has_header(line);
             }
             RecordClass::Crash => {
                 if is_strong_continuation(line) || is_exception(line) {

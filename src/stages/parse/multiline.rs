@@ -364,7 +364,7 @@ impl<'a> MultilineBatch<'a> {
             mark,
             header: header.map(|(level, _)| level),
             is_indented: line.view.first().is_some_and(u8::is_ascii_whitespace),
-            is_crash: open.state.as_ref().is_some_and(ContinuationState::may_be_crash),
+            is_crash: open.state.as_ref().is_some_and(|state| state.may_be_crash(line.view)),
         }
         .would_vanish()
     }

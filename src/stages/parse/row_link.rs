@@ -87,8 +87,7 @@ fn is_expected(value: &[u8], first: Option<&[u8]>, last: Option<&[u8]>) -> bool 
     }
 
     let Some((first, last)) = first.zip(last) else { return false };
-    let is_new_failure = is_failure_status(value) && !is_failure_status(last);
-    first != last && may_be_id(value) && !is_new_failure
+    first != last && may_be_id(value) && (!is_failure_status(value) || is_next_number(value, last))
 }
 
 fn may_be_id(value: &[u8]) -> bool {
@@ -97,6 +96,12 @@ fn may_be_id(value: &[u8]) -> bool {
 
 fn is_failure_status(value: &[u8]) -> bool {
     matches!(value, [b'4' | b'5', b'0'..=b'9', b'0'..=b'9'])
+}
+
+/// A counter of lines passes through the numbers of HTTP's failures too.
+fn is_next_number(value: &[u8], last: &[u8]) -> bool {
+    let number = |text: &[u8]| str::from_utf8(text).ok()?.parse::<u16>().ok();
+    number(last).is_some_and(|last| number(value) == last.checked_add(1))
 }
 
 /// Whether a row would lose a field by joining a record.

@@ -495,6 +495,11 @@ fn continuation_lines_form_one_record() {
             "/a/b.js:3\n    throw new Error('x')\n    ^\n\nError: x\n    at Object.<anonymous> (/a/b.js:3:9) {\n  code: 'E'\n}\n\nNode.js v20.1.0\nnext",
             2,
         ),
+        ("/a/b.js:3\nminified()\n\nTypeError: x\n    at f (/a/b.js:3:9)\n\nNode.js v20.1.0\nnext", 2),
+        ("/a/b.js:3\nminified()\n{ a: 1 }\n\nNode.js v20.1.0\nnext", 2),
+        ("/a/b.js:3\nminified()\n\nBoom [Error]: x\n    at f (/a/b.js:3:9)\nNode.js v20.1.0\nnext", 2),
+        ("/a/b.js:3\nis a path\n2026-01-27 16:47:00 ERROR a\n{\"level\":\"info\"}\nnext", 4),
+        ("/a/b.js:3\n/a/c.js:4\n{\"level\":\"error\"}\n{\"level\":\"info\"}", 3),
         ("Request body: {\n  a: 1,\n  b: {\n    c: 2\n  }\n}\nnext", 2),
         ("{\n  \"name\": \"x\",\n  \"level\": \"info\"\n}\n{\"a\":1}", 2),
         (

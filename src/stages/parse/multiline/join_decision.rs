@@ -68,7 +68,7 @@ impl MarkedRow {
     pub(super) fn would_vanish(self) -> bool {
         match self.header {
             // A crash without a header is an error anyway.
-            None => !self.is_crash,
+            None => !self.is_crash || self.mark == Level::Fatal,
             Some(header) if header >= self.mark => false,
             Some(header) if header < Level::Warn || self.mark == Level::Fatal => true,
             // A warning keeps its exception and its stack trace.
@@ -88,6 +88,7 @@ mod tests {
         for (header, mark, is_indented, is_crash, would_vanish) in [
             (None, Error, true, false, true),
             (None, Error, true, true, false),
+            (None, Fatal, false, true, true),
             (Some(Info), Warn, true, true, true),
             (Some(Warn), Warn, true, false, false),
             (Some(Warn), Error, false, false, false),
