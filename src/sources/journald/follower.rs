@@ -23,9 +23,7 @@ use crate::telemetry::read_counters::GapCause;
 
 const NAME: &str = "the journal";
 
-/// The usual capacity of a pipe, and the one that the follower asks for.
 const USUAL_PIPE_SIZE: usize = 64 << 10;
-const PIPE_SIZE: usize = 512 << 10;
 
 /// journalctl writes each entry by itself. After a short read, this pause for each usual capacity lets some gather.
 const GATHER_TIME: Duration = Duration::from_millis(1);
@@ -74,11 +72,14 @@ pub(super) async fn run(
 }
 
 /// Returns the pipe's capacity, which the system may limit.
+#[cfg(target_os = "linux")]
 fn enlarge_pipe(output: &ChildStdout) -> usize {
-    #[cfg(target_os = "linux")]
-    if rustix::pipe::fcntl_setpipe_size(output, PIPE_SIZE).is_ok() {
-        return PIPE_SIZE;
-    }
+    const WANTED: usize = 512 << 10;
+    if rustix::pipe::fcntl_setpipe_size(output, WANTED).is_ok() { WANTED } else { USUAL_PIPE_SIZE }
+}
+
+#[cfg(not(target_os = "linux"))]
+fn enlarge_pipe(_output: &ChildStdout) -> usize {
     USUAL_PIPE_SIZE
 }
 
