@@ -412,7 +412,7 @@ fn find_writer_fields(
         lines.iter().all(|place| matches!(place, LinePlace::Field(line) if is_other(line)))
     };
     let is_name = |value: &Vec<u8>| {
-        // An empty value counts as a number, so a column that frames leave empty tells nobody apart.
+        // The test for digits also rejects an empty value, so a column that is empty in stack frames identifies no writer.
         !value.starts_with(b"{")
             && !value.iter().all(u8::is_ascii_digit)
             && Level::parse(value).is_none()
