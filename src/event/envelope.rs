@@ -26,6 +26,9 @@ pub const SENDER_LABEL: &str = "mcpp.sender";
 /// The member of an envelope with the renamed members of an export's record.
 pub const EXPORT_MEMBERS: &str = "@export";
 
+/// The field that lists the values in which the later rows of a record differ from its first.
+pub const JOINED_ROWS: &str = "joined_rows";
+
 /// The fields that have the parts of a record. Dots lead into objects.
 #[derive(
     Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema,

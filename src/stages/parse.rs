@@ -10,6 +10,7 @@
 mod continuation;
 mod custom_pattern;
 mod interleaved;
+mod joined_rows;
 mod json;
 mod line_prefix;
 mod literal_filter;

@@ -163,11 +163,18 @@ fn run_pipeline(log: &str) -> Vec<Value> {
 }
 
 fn run_to_end(log: &str) -> ProcessOutput {
+    run_stages(log, "")
+}
+
+/// `later` has the stages after `parse`.
+fn run_stages(log: &str, later: &str) -> ProcessOutput {
     let dir = test_dir();
     write_file(dir.path(), "shop.log", log);
-    let pipeline = "sources: { in: { file: { paths: [shop.log] } } }\nstages: [ { parse: { unwrap: true } } ]\n\
+    let pipeline = "sources: { in: { file: { paths: [shop.log] } } }\nstages: [ { parse: { unwrap: true } }, LATER ]\n\
                     sinks: { out: { console: { format: json } } }\n";
-    mcpp(["run", "--once", &write_file(dir.path(), "app.yaml", pipeline)]).output().assert_code(0)
+    mcpp(["run", "--once", &write_file(dir.path(), "app.yaml", &pipeline.replace("LATER", later))])
+        .output()
+        .assert_code(0)
 }
 
 #[test]
@@ -553,17 +560,18 @@ fn the_crashes_of_two_replicas_stay_apart_whatever_their_field_is_called() {
 #[test]
 fn a_serious_row_does_not_vanish_in_a_record_without_a_header() {
     let exception = [("error", "java.lang.IllegalStateException: x"), ("error", "\tat a.B.c(B.java:1)")];
-    let node = [("info", "/app/a.js:3"), ("error", "  throw new Error('x');"), ("info", "  ^")];
+    let node = |source| {
+        let start = [("info", "/app/a.js:3"), ("error", source), ("info", "  ^")];
+        [&start[..], &[("error", "Error: x"), ("info", "    at b (/app/a.js:3:9)")]].concat()
+    };
     for (rows, levels) in [
         (vec![("info", "/app/a.js:3"), ("error", "  disk is full")], json!(["ERROR"])),
         (
             [&exception[..], &[("fatal", "Caused by: java.lang.OutOfMemoryError")]].concat(),
             json!(["ERROR", "FATAL"]),
         ),
-        (
-            [&node[..], &[("error", "Error: x"), ("info", "    at b (/app/a.js:3:9)")]].concat(),
-            json!(["ERROR"]),
-        ),
+        (node("  throw new Error('x');"), json!(["ERROR"])),
+        (node("  reject(new Error('x'));"), json!(["ERROR"])),
     ] {
         let start = line("INFO");
         let rows = [vec![("info", start.as_str()); 9], vec![("info", "plain")], rows].concat();
@@ -573,5 +581,66 @@ fn a_serious_row_does_not_vanish_in_a_record_without_a_header() {
 
         let events = run_on(&log, &["logs", "--format=json", "--level=error"]).json();
         assert_eq!(column(&events, "level"), levels, "{log}");
+    }
+}
+
+#[test]
+fn every_value_of_a_joined_row_is_in_its_record() {
+    let texts = [
+        vec![line("ERROR"), "    at pay (shop.js:1:2)".to_owned(), "    at run (shop.js:5:6)".to_owned()],
+        TRACEBACK.lines().map(str::to_owned).collect(),
+    ];
+    let mut choices = Choices(1);
+    let mut rows = Vec::new();
+    // The values of each record. The log is larger than a batch.
+    let mut values = Vec::new();
+    for _ in 0..3000 {
+        let mut own = Vec::new();
+        for text in [line("INFO")].iter().chain(&texts[choices.below(2)]) {
+            let value = format!("v{}v", rows.len());
+            let mut row = json!({ "timestamp": "2026-05-04T15:00:00Z", "service": "shop", "message": text });
+            match choices.below(3) {
+                0 => row["order"] = json!(value),
+                1 => row["cart"] = json!({ "kind": "web", "item": value }),
+                _ => row[format!("k{}", choices.below(3))] = json!([value]),
+            }
+            rows.push(row);
+            own.push(value);
+        }
+        values.extend([own[..1].to_vec(), own[1..].to_vec()]);
+    }
+
+    let log = to_lines(rows.clone());
+    for events in [
+        run_on(&log, &["logs", "--format=json"]).json(),
+        run_on(&json!({ "events": rows }).to_string(), &["logs", "--format=json"]).json(),
+        run_pipeline(&log),
+    ] {
+        assert_eq!(events.len(), values.len());
+        for (event, own) in events.iter().zip(&values) {
+            let text = event.to_string();
+            assert!(own.iter().all(|value| text.contains(value)), "{own:?} in {text}");
+        }
+    }
+}
+
+#[test]
+fn a_joined_rows_fields_can_be_asked_for_and_are_masked() {
+    let rows = [
+        json!({ "message": line("ERROR"), "user": "ann", "password": "first-secret" }),
+        json!({ "message": "    at pay (shop.js:1:2)", "user": "bob", "order": "A77" }),
+        json!({ "message": "    at run (shop.js:5:6)", "user": "bob", "password": "other-secret" }),
+    ];
+    let log = to_lines(rows);
+
+    let events = run_on(&log, &["logs", "--format=json", "--redact", "--where=order == \"A77\""]).json();
+    assert_eq!(column(&events, "user"), json!(["ann"]));
+    assert_eq!(events[0]["joined_rows"][0], json!({ "user": "bob" }));
+    assert_eq!(events[0]["joined_rows"][1]["password"], events[0]["password"]);
+    assert!(!events[0].to_string().contains("-secret"), "{events:?}");
+
+    for stage in ["{ drop: [user] }", "{ redact: { fields: [user] } }"] {
+        let event = run_stages(&log, stage).json()[0].to_string();
+        assert!(event.contains("A77") && !event.contains("bob"), "{stage}: {event}");
     }
 }

@@ -8,6 +8,7 @@
 //! `docs/concepts/fields.md` explains the model.
 
 use super::record_fields;
+use crate::event::envelope::JOINED_ROWS;
 use crate::event::field::RECORD_PREFIX;
 use crate::event::key_path::{KeyPath, PathMatch, PathReach};
 use crate::event::{Batch, Cell, Field, Value, json};
@@ -143,6 +144,12 @@ impl FieldPath {
     /// The name in the record, with its whole reach.
     pub fn in_record(&self) -> KeyPath<'static> {
         KeyPath { text: self.own_name().as_bytes(), reach: self.reach }
+    }
+
+    /// The name in the later rows of a record, which a stage that hides a field must cover too.
+    pub fn in_joined_rows<'a>(&self, text: &'a mut String) -> KeyPath<'a> {
+        *text = format!("{JOINED_ROWS}.{}", self.own_name());
+        KeyPath { text: text.as_bytes(), reach: self.reach.max(PathReach::Lists) }
     }
 
     /// Finds the batch's columns that are above or below the path.

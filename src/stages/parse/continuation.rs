@@ -173,10 +173,9 @@ impl ContinuationState {
         }
     }
 
-    /// The same, or the record starts like Node's report and its latest line throws. The caret that proves it comes later.
-    pub fn may_be_crash(&self, line: &[u8]) -> bool {
-        let throws = || line.trim_ascii_start().starts_with(b"throw ");
-        self.is_crash() || self.kind == RecordClass::Node && throws()
+    /// The same, or the record starts like Node's report. The caret that proves it comes later.
+    pub fn may_be_crash(&self) -> bool {
+        self.is_crash() || self.kind == RecordClass::Node
     }
 
     /// Whether the record definitely ends before a line that starts with a digit or brace (a possible header) or, if

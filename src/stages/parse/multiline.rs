@@ -20,6 +20,7 @@ use rustc_hash::FxHashSet;
 
 use super::super::Scan;
 use super::continuation::{ContinuationState, RecordClass};
+use super::joined_rows::JoinedRows;
 use super::json::ExtraFields;
 use super::line_prefix::starts_with_progress;
 use super::origin_hash::writer_hash;
@@ -30,8 +31,8 @@ use super::state::{MAX_SLOTS, OpenRecordState, ParseState, StreamState};
 use super::{Parse, interleaved};
 use crate::event::NO_TIME;
 use crate::event::{
-    Batch, Cell, Column, DropReason, Field, FileLead, FlushReason, Identity, Levels, Nanos, OutputStream,
-    Row, RowFlags, SharedOrigin, Span, Text, escape,
+    Batch, Cell, Column, DropReason, Field, FileLead, FlushReason, Identity, Level, Levels, Nanos,
+    OutputStream, Row, RowFlags, SharedOrigin, Span, Text, escape,
 };
 use crate::grammar::formats;
 use crate::grammar::formats::ParsedLine;
@@ -98,6 +99,22 @@ fn contains_ansi(batch: &Batch) -> bool {
         || batch.unicode_escapes
             && (memchr(ESC, buf).is_some()
                 || memmem::find_iter(buf, b"\\u001").any(|at| matches!(buf.get(at + 5), Some(b'b' | b'B'))))
+}
+
+/// Whether a line's mark would vanish in the open record.
+fn would_hide(mark: Level, open: &OpenRecord, line: &NextLine<'_>) -> bool {
+    let (stored, is_escaped) = match &open.buffered {
+        Some(held) => (&held.pieces[0][..held.first_len as usize], held.escaped),
+        None => (line.text.stored(open.row.raw), open.row.raw.is_escaped()),
+    };
+    let header = formats::own_level(&plain_view(stored, is_escaped, true, &mut Vec::new()));
+    MarkedRow {
+        mark,
+        header: header.map(|(level, _)| level),
+        is_indented: line.view.first().is_some_and(u8::is_ascii_whitespace),
+        is_crash: open.state.as_ref().is_some_and(ContinuationState::may_be_crash),
+    }
+    .would_vanish()
 }
 
 impl<'a> MultilineBatch<'a> {
@@ -297,9 +314,10 @@ impl<'a> MultilineBatch<'a> {
         let open = &self.scratch.open[slot];
         let may_belong = text_continues
             || row.origin != 0 && (self.batch.origin(row).wrapping.is_some() || self.may_await_frames(slot));
+        let mark = if text_continues { self.more_serious_mark(open, &line) } else { None };
         let link = if !may_belong {
             RowLink::Unknown
-        } else if text_continues && self.would_hide_level(open, &line) {
+        } else if mark.is_some_and(|mark| would_hide(mark, open, &line)) {
             RowLink::Apart
         } else {
             self.link(open, &line)
@@ -307,7 +325,9 @@ impl<'a> MultilineBatch<'a> {
         let decision = JoinFacts {
             open_lines: if open.live { open.line_count() } else { 0 },
             is_crash: text_continues && open.state.as_ref().is_some_and(ContinuationState::is_crash),
-            is_full: open.bytes + row.raw.len() + 1 > self.parse.max_record || open.records >= MAX_LINES,
+            is_full: open.bytes + row.raw.len() + 1 > self.parse.max_record
+                || open.records >= MAX_LINES
+                || open.joined_rows.bytes() > self.parse.max_record,
             text_continues,
             link,
         }
@@ -316,7 +336,13 @@ impl<'a> MultilineBatch<'a> {
         let ends_record = line.ends_record(self.parse, open, decision);
         let is_inner = row.origin != 0 && row_link::is_inner_line(self.batch.origin(row));
         match decision {
-            JoinDecision::Join => self.append_line(slot, row),
+            JoinDecision::Join => {
+                if row.origin != 0 && !is_inner {
+                    self.keep_envelope(slot, row);
+                    self.scratch.open[slot].joined_rows.add_mark(mark);
+                }
+                self.append_line(slot, row);
+            }
             JoinDecision::Beside => self.parse_single(
                 slot,
                 at,
@@ -345,28 +371,22 @@ impl<'a> MultilineBatch<'a> {
         }
     }
 
-    /// Whether a row that its service has marked as serious would vanish in the open record.
-    fn would_hide_level(&self, open: &OpenRecord, line: &NextLine<'_>) -> bool {
+    /// The level of a row that its service has marked as more serious than the open record's first.
+    fn more_serious_mark(&self, open: &OpenRecord, line: &NextLine<'_>) -> Option<Level> {
         if line.row.origin == 0 || is_blank(line.view) {
-            return false;
+            return None;
         }
-        let Some(mark) = row_link::more_serious_mark(self.first_origin(open), self.batch.origin(line.row))
-        else {
-            return false;
-        };
+        row_link::more_serious_mark(self.first_origin(open), self.batch.origin(line.row))
+    }
 
-        let (stored, is_escaped) = match &open.buffered {
-            Some(held) => (&held.pieces[0][..held.first_len as usize], held.escaped),
-            None => (line.text.stored(open.row.raw), open.row.raw.is_escaped()),
-        };
-        let header = formats::own_level(&plain_view(stored, is_escaped, true, &mut Vec::new()));
-        MarkedRow {
-            mark,
-            header: header.map(|(level, _)| level),
-            is_indented: line.view.first().is_some_and(u8::is_ascii_whitespace),
-            is_crash: open.state.as_ref().is_some_and(|state| state.may_be_crash(line.view)),
-        }
-        .would_vanish()
+    /// Keeps what the envelope of a joining row adds to the open record.
+    #[cold]
+    fn keep_envelope(&mut self, slot: usize, row: &Row) {
+        let mut joined_rows = std::mem::take(&mut self.scratch.open[slot].joined_rows);
+        let previous = self.envelopes_of(&self.scratch.open[slot]).latest();
+        let own = &self.batch.origin(row).envelope;
+        joined_rows.add_row(previous, own, self.batch.text.plain(row.raw, &mut Vec::new()));
+        self.scratch.open[slot].joined_rows = joined_rows;
     }
 
     /// What is known about a line and the open record, apart from the rules for text.
@@ -538,6 +558,7 @@ impl<'a> MultilineBatch<'a> {
         if state.kind == RecordClass::Blank {
             // Blank lines between records are dropped.
             self.batch.counts.blank += 1;
+            open.joined_rows = JoinedRows::default();
             let (from, records, held) = (open.input_row, open.records, open.buffered.take());
             let row = held.map_or(open.row, |held| self.rebuild(slot, held).0);
             return self.discard(from, Row { records, ..row });
@@ -596,6 +617,10 @@ impl<'a> MultilineBatch<'a> {
         };
         self.mark_lone_brace(&mut row, &state);
         finish_record(self.batch, &mut row, &state);
+        let joined_rows = &mut self.scratch.open[slot].joined_rows;
+        if !joined_rows.is_empty() {
+            std::mem::take(joined_rows).complete(self.batch, &mut row);
+        }
         self.emit(slot, from, row, extra, dropped_levels);
     }
 
@@ -893,6 +918,7 @@ impl MultilineBatch<'_> {
                     partial: row.flags.has(RowFlags::PARTIAL),
                     origin: (row.origin != 0).then(|| self.batch.origins[usize::from(row.origin)].clone()),
                     last_envelope: String::new(),
+                    joined_rows: JoinedRows::default(),
                     state,
                     seen_at: self.now,
                     unseen: self.prefiltered && !open.hit,
@@ -915,6 +941,7 @@ impl MultilineBatch<'_> {
             buffered.last_envelope.clone_from(&self.batch.origins[usize::from(open.last_origin)].envelope);
         }
         buffered.cut |= open.row.flags.has(RowFlags::TRUNCATED) && buffered.key == open.row.key;
+        buffered.joined_rows = std::mem::take(&mut open.joined_rows);
         buffered.records = open.records;
         buffered.last_time = open.last_time;
         buffered.state = state;
@@ -925,7 +952,8 @@ impl MultilineBatch<'_> {
     /// Evicts the least recently used open records and slots until their total size and count are within the limits.
     fn evict(&mut self) {
         let buffered_bytes = |slots: &[StreamState]| {
-            slots.iter().filter_map(|s| s.buffered.as_deref()).map(OpenRecordState::len).sum::<usize>()
+            let records = slots.iter().filter_map(|s| s.buffered.as_deref());
+            records.map(|record| record.len() + record.joined_rows.bytes()).sum::<usize>()
         };
         while self.state.slots.len() > 1
             && buffered_bytes(&self.state.slots) > self.parse.max_record.max(MAX_BUFFERED_BYTES)

@@ -1,7 +1,7 @@
 //! Compares the envelopes of two rows, so that the joiner needs to know no shipper and no export.
 //!
-//! A record keeps only the envelope of its first row. A blank line proves nothing by its text, so its row may join only if
-//! it has no other field to lose than an id or a counter in which the record's own rows differ.
+//! A blank line proves nothing by its text, so its row may join only if it has no other field of its own than an id or a
+//! counter in which the record's rows differ.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ const ROW_IDS: [&[u8]; 2] = [b"id", b"uuid"];
 const RECORD_UID: &[u8] = b"log.record.uid";
 
 /// An object below a longer path is compared as a whole.
-const MAX_PATH_LEN: usize = 100;
+pub(super) const MAX_PATH_LEN: usize = 100;
 
 /// What the envelopes show about a line and the open record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +44,13 @@ pub(super) enum RowLink {
 pub(super) struct RecordEnvelopes<'a> {
     pub first: &'a str,
     pub last: &'a str,
+}
+
+impl<'a> RecordEnvelopes<'a> {
+    /// The last one that has members. The inner lines of an export's row have none.
+    pub(super) fn latest(self) -> &'a str {
+        if ["", CONTINUATION, FURTHER_LINE].contains(&self.last) { self.first } else { self.last }
+    }
 }
 
 impl RowLink {
@@ -104,7 +111,7 @@ fn is_next_number(value: &[u8], last: &[u8]) -> bool {
     number(last).is_some_and(|last| number(value) == last.checked_add(1))
 }
 
-/// Whether a row would lose a field by joining a record.
+/// Whether a row has a field that the record's rows lack.
 pub(super) fn has_own_fields(record: RecordEnvelopes<'_>, own: &SharedOrigin) -> bool {
     RowLink::between(record, own, true) == RowLink::OwnFields
 }
@@ -134,15 +141,23 @@ fn fields_of(envelope: &[u8]) -> BTreeMap<Vec<u8>, &[u8]> {
     }
 
     fields.retain(|path, value| {
-        let key = path.rsplit(|byte| *byte == b'.').next().unwrap_or(path);
-        let is_line = matches!(role(path), Some(KeyRole::Message(0) | KeyRole::Log));
         let is_empty = matches!(value.trim_ascii(), b"" | br"\n" | br"\r\n");
-        let is_bookkeeping = BOOKKEEPING.iter().any(|known| key.eq_ignore_ascii_case(known.as_bytes()))
-            || ROW_IDS.iter().any(|known| path.eq_ignore_ascii_case(known))
-            || path.ends_with(RECORD_UID);
-        !is_line && !is_empty && !is_bookkeeping
+        !is_line_key(path) && !is_empty && !is_bookkeeping(path)
     });
     fields
+}
+
+/// Whether shippers put the line under this key.
+pub(super) fn is_line_key(key: &[u8]) -> bool {
+    matches!(role(key), Some(KeyRole::Message(0) | KeyRole::Log))
+}
+
+/// Whether a field only numbers its row.
+pub(super) fn is_bookkeeping(path: &[u8]) -> bool {
+    let key = path.rsplit(|byte| *byte == b'.').next().unwrap_or(path);
+    BOOKKEEPING.iter().any(|known| key.eq_ignore_ascii_case(known.as_bytes()))
+        || ROW_IDS.iter().any(|known| path.eq_ignore_ascii_case(known))
+        || path.ends_with(RECORD_UID)
 }
 
 fn add_members<'a>(object: &'a [u8], parent: &[u8], fields: &mut BTreeMap<Vec<u8>, &'a [u8]>) {
@@ -161,7 +176,7 @@ fn add_members<'a>(object: &'a [u8], parent: &[u8], fields: &mut BTreeMap<Vec<u8
 }
 
 /// Two lines of one record may be up to a second apart.
-fn is_same(a: &[u8], b: &[u8]) -> bool {
+pub(super) fn is_same(a: &[u8], b: &[u8]) -> bool {
     a == b || to_time(a).zip(to_time(b)).is_some_and(|(a, b)| a.abs_diff(b) <= SECOND.unsigned_abs())
 }
 

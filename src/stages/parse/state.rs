@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::continuation::{ContinuationState, SavedContinuation};
+use super::joined_rows::JoinedRows;
 use super::unwrap::{SavedDecision, UnwrapState};
 use crate::event::level::LevelScales;
 use crate::event::time_resolution::ZoneState;
@@ -80,6 +81,8 @@ pub struct OpenRecordState {
     pub origin: Option<Arc<SharedOrigin>>,
     /// The envelope of the last row that has joined it, if any.
     pub last_envelope: String,
+    /// What the rows after its first have added.
+    pub joined_rows: JoinedRows,
     /// The multiline state.
     pub state: ContinuationState,
     /// When the last line was read. Used for records without an engine time.
@@ -276,6 +279,8 @@ struct SavedOpenRecord {
     origin: Option<SavedRecordOrigin>,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     last_envelope: String,
+    #[serde(default, skip_serializing_if = "JoinedRows::is_empty")]
+    joined_rows: JoinedRows,
     state: SavedContinuation,
     seen_at: Nanos,
 }
@@ -380,6 +385,7 @@ impl SavedOpenRecord {
                 wrapping: o.wrapping,
             }),
             last_envelope: record.last_envelope.clone(),
+            joined_rows: record.joined_rows.clone(),
             state: record.state.into(),
             seen_at: record.seen_at,
         }
@@ -421,6 +427,7 @@ impl SavedOpenRecord {
                 shared
             }),
             last_envelope: self.last_envelope,
+            joined_rows: self.joined_rows,
             state: self.state.into(),
             seen_at: self.seen_at,
             unseen: false,

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-pub(super) use merge::merge;
+pub(super) use merge::{merge, set_fields};
 pub(super) use split::split;
 
 use super::origin_hash::origin_hash;

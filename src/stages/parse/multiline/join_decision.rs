@@ -59,7 +59,7 @@ pub(super) struct MarkedRow {
     /// The level in the record's header.
     pub header: Option<Level>,
     pub is_indented: bool,
-    /// With this row, the record has a stack trace.
+    /// With this row, the record has a stack trace, or starts like a crash.
     pub is_crash: bool,
 }
 
@@ -67,7 +67,7 @@ impl MarkedRow {
     /// Whether joining would hide the mark.
     pub(super) fn would_vanish(self) -> bool {
         match self.header {
-            // A crash without a header is an error anyway.
+            // A crash without a header is an error anyway, and what only starts like one takes the mark.
             None => !self.is_crash || self.mark == Level::Fatal,
             Some(header) if header >= self.mark => false,
             Some(header) if header < Level::Warn || self.mark == Level::Fatal => true,

@@ -99,19 +99,23 @@ impl MultilineBatch<'_> {
         self.leave_undecided(slot);
         let mut records = std::mem::take(&mut self.state.slots[slot].undecided);
         self.scratch.open[slot].resume(records.remove(0));
-        for record in records {
-            let row = self.push_as_line(record);
+        for mut record in records {
+            let row = self.push_as_line(&mut record);
+            let first_line = row.raw.slice(0, record.first_len as usize);
+            self.keep_envelope(slot, &Row { raw: first_line, ..row });
+            self.scratch.open[slot].joined_rows.append(record.joined_rows);
             self.append_line(slot, &row);
         }
     }
 
-    fn push_as_line(&mut self, mut record: OpenRecordState) -> Row {
+    fn push_as_line(&mut self, record: &mut OpenRecordState) -> Row {
         record.make_plain();
         Row {
             raw: self.batch.text.push(&record.pieces.concat()),
             engine_time: record.last_time,
             position: record.position,
             records: record.records,
+            origin: self.origin_index(record.origin.as_ref()),
             flags: if record.cut { RowFlags::TRUNCATED } else { RowFlags::default() },
             ..Row::default()
         }

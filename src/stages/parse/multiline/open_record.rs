@@ -1,6 +1,7 @@
 //! Records that can still receive continuation lines.
 
 use super::super::continuation::ContinuationState;
+use super::super::joined_rows::JoinedRows;
 use super::super::state::OpenRecordState;
 use crate::event::{NO_TIME, Nanos, Row, RowFlags, Span};
 
@@ -29,6 +30,8 @@ pub(super) struct OpenRecord {
     pub(super) last_time: Nanos,
     /// The origin of the last line that has joined in this batch; 0 if there is none.
     pub(super) last_origin: u16,
+    /// Empty unless the record is open and has several rows.
+    pub(super) joined_rows: JoinedRows,
     pub(super) bytes: usize,
     pub(super) records: u32,
     /// The first line matches, or may match, the prefilter.
@@ -57,13 +60,14 @@ impl OpenRecord {
     }
 
     /// Continues a record whose text was copied out of its batch. No prefilter has seen that text.
-    pub(super) fn resume(&mut self, buffered: OpenRecordState) {
+    pub(super) fn resume(&mut self, mut buffered: OpenRecordState) {
         self.live = true;
         self.hint = LineHint::None;
         self.lines.clear();
         self.state = Some(buffered.state);
         self.last_time = buffered.last_time;
         self.last_origin = 0;
+        self.joined_rows = std::mem::take(&mut buffered.joined_rows);
         self.bytes = buffered.len();
         self.records = buffered.records;
         self.hit = true;

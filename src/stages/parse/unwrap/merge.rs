@@ -318,7 +318,7 @@ fn add_field(batch: &mut Batch, row: &mut Row, name: &str, value: Cell) {
     set_fields(batch, row, &fields);
 }
 
-fn set_fields(batch: &mut Batch, row: &mut Row, fields: &[RecordField]) {
+pub(in super::super) fn set_fields(batch: &mut Batch, row: &mut Row, fields: &[RecordField]) {
     row.fields_start = batch.pairs.len() as u32;
     row.fields_len = u16::try_from(fields.len()).unwrap_or(u16::MAX);
     batch.pairs.extend_from_slice(fields);
