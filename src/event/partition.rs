@@ -123,7 +123,7 @@ pub enum Wrapping {
         /// The stream that the envelope names.
         #[serde(default)]
         stream: OutputStream,
-        /// The level in a field that only the catalog knows, such as a label.
+        /// The level in a field that `parse` does not know, such as a label.
         level: Option<super::Level>,
     },
 }

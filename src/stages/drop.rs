@@ -6,9 +6,8 @@
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, Cell, Field, FieldDemand, NO_TIME, RowFlags, Schema};
 use crate::expr::field_refs::{self, FieldNames};
-use crate::expr::json_edit::JsonEdit;
 use crate::stages::fields::field_path::{BoundPath, FieldPath};
-use crate::stages::fields::{labels, record_fields};
+use crate::stages::fields::labels;
 use crate::stages::watch::{LeftoverWatch, StepList, Steps};
 
 use super::{Map, Stage, StageKind};
@@ -110,9 +109,7 @@ impl Map for Drop {
 
 /// Removes what a path covers, except the assigned value of its own field.
 fn remove_covered(batch: &mut Batch, row: usize, bound: &BoundPath, leftovers: Option<&LeftoverWatch>) {
-    if batch.rows[row].records > 1 {
-        record_fields::edit(batch, row, bound.path.in_joined_rows(&mut String::new()), JsonEdit::Remove);
-    }
+    bound.path.remove_joined(batch, row);
 
     let found = bound.resolve(batch, row);
     let alias_target = bound.path.field.alias_target();

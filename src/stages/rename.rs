@@ -215,6 +215,7 @@ impl Map for Renames {
         let mut taken = TakenValues::default();
         for row in 0..batch.rows.len() {
             if batch.rows[row].alive() {
+                moves.iter().for_each(|one| one.source.path.remove_joined(batch, row));
                 // Members get their new names before their parents do.
                 by_parent.values().rev().for_each(|siblings| rename_in_elements(batch, row, siblings));
                 taken.take_row(batch, row, &moves);

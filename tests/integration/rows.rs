@@ -172,7 +172,7 @@ fn run_stages(log: &str, later: &str) -> ProcessOutput {
     write_file(dir.path(), "shop.log", log);
     let pipeline = "sources: { in: { file: { paths: [shop.log] } } }\nstages: [ { parse: { unwrap: true } }, LATER ]\n\
                     sinks: { out: { console: { format: json } } }\n";
-    mcpp(["run", "--once", &write_file(dir.path(), "app.yaml", &pipeline.replace("LATER", later))])
+    mcpp(["run", "--once", &write_file(dir.path(), "app.yaml", pipeline.replace("LATER", later))])
         .output()
         .assert_code(0)
 }
@@ -575,12 +575,14 @@ fn a_serious_row_does_not_vanish_in_a_record_without_a_header() {
     ] {
         let start = line("INFO");
         let rows = [vec![("info", start.as_str()); 9], vec![("info", "plain")], rows].concat();
-        let log = to_lines(rows.iter().map(
-            |(level, text)| json!({ "timestamp": "2026-05-04T15:00:00Z", "level": level, "message": text }),
-        ));
+        for key in ["level", "status"] {
+            let log = to_lines(rows.iter().map(
+                |(level, text)| json!({ "timestamp": "2026-05-04T15:00:00Z", key: level, "message": text }),
+            ));
 
-        let events = run_on(&log, &["logs", "--format=json", "--level=error"]).json();
-        assert_eq!(column(&events, "level"), levels, "{log}");
+            let events = run_on(&log, &["logs", "--format=json", "--level=error"]).json();
+            assert_eq!(column(&events, "level"), levels, "{log}");
+        }
     }
 }
 
@@ -626,10 +628,11 @@ fn every_value_of_a_joined_row_is_in_its_record() {
 
 #[test]
 fn a_joined_rows_fields_can_be_asked_for_and_are_masked() {
+    let pair = |value: &str| json!({ "name": "password", "value": format!("Xq7{value}") });
     let rows = [
-        json!({ "message": line("ERROR"), "user": "ann", "password": "first-secret" }),
+        json!({ "message": line("ERROR"), "user": "ann", "password": "first-secret", "env": pair("one-secret") }),
         json!({ "message": "    at pay (shop.js:1:2)", "user": "bob", "order": "A77" }),
-        json!({ "message": "    at run (shop.js:5:6)", "user": "bob", "password": "other-secret" }),
+        json!({ "message": "    at run (shop.js:5:6)", "user": "bob", "password": "other-secret", "env": pair("two-secret") }),
     ];
     let log = to_lines(rows);
 
@@ -639,8 +642,44 @@ fn a_joined_rows_fields_can_be_asked_for_and_are_masked() {
     assert_eq!(events[0]["joined_rows"][1]["password"], events[0]["password"]);
     assert!(!events[0].to_string().contains("-secret"), "{events:?}");
 
-    for stage in ["{ drop: [user] }", "{ redact: { fields: [user] } }"] {
+    for stage in [
+        "{ drop: [user] }",
+        "{ redact: { fields: [user] } }",
+        "{ set: { user: '\"hidden\"' } }",
+        "{ rename: { user: who } }, { drop: [who] }",
+    ] {
         let event = run_stages(&log, stage).json()[0].to_string();
         assert!(event.contains("A77") && !event.contains("bob"), "{stage}: {event}");
     }
+}
+
+#[test]
+fn a_trace_is_joined_in_either_order_and_apart_from_another_files_lines() {
+    let trace = ["java.lang.IllegalStateException: x", "\tat a.B.c(B.java:1)", "\tat a.B.d(B.java:2)"];
+    let info = line("INFO");
+    for (rounds, is_newest_first) in [(1, false), (1, true), (30, true)] {
+        let texts = trace.iter().cycle().take(3 * rounds).flat_map(|text| [("shop", *text), ("till", &info)]);
+        let mut rows = Vec::from_iter(texts.enumerate().map(|(row, (file, text))| {
+            let time = format!("2026-05-04T15:00:00.{row:03}Z");
+            json!({ "result": { "_raw": text, "_time": time, "source": format!("/var/log/{file}.log") } })
+        }));
+        if is_newest_first {
+            rows.reverse();
+        }
+
+        let errors = run_on(&to_lines(rows), &["logs", "--format=json", "--level=error"]).messages();
+        assert_eq!(errors, vec![trace.join("\n"); rounds]);
+    }
+}
+
+#[test]
+fn a_column_is_named_as_its_header_shows_it() {
+    let table = "Made At [UTC],Log Text,n\n".to_owned() + &"2026-05-04T15:00:01Z,paid,1\n".repeat(4);
+    let flags = ["logs", "--format=json", "--time-field=Made At [UTC]", "--message-field=Log Text"];
+
+    let event = &run_on(&table, &flags).json()[0];
+    assert_eq!(
+        json!([event["timestamp"], event["message"]]),
+        json!(["2026-05-04T15:00:01.000000000Z", "paid"])
+    );
 }

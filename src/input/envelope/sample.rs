@@ -224,6 +224,15 @@ pub fn find_writers(sample: &[&[u8]], line: &str) -> Vec<String> {
     find_writer_fields(&to_records(sample), &[LinePlace::Field(line.to_owned())], None)
 }
 
+/// Whether JSON records have the single lines of a stack trace, and are newest first. Only a sort can join these.
+pub fn has_reversed_trace(sample: &[&[u8]]) -> bool {
+    let records = to_records(sample);
+    let falls = |name: &String| {
+        has_times(&records, name) && times_in(&records, name).first() > times_in(&records, name).last()
+    };
+    find_field_with_frames(&records).is_some() && names(&records).iter().any(falls)
+}
+
 fn to_records<'a>(sample: &[&'a [u8]]) -> Vec<SampledRecord<'a>> {
     let texts = sample.iter().filter(|text| !text.trim_ascii().is_empty());
     let to_record = |text: &&'a [u8]| {
@@ -401,7 +410,7 @@ fn find_listed_line(records: &[SampledRecord<'_>], listed: &Form) -> Option<(Vec
 }
 
 /// The fields beside the line that tell writers apart: those with a usual name, however few writers the sample has, and any other
-/// text that every record has, with several values, but few. A `listed` form finds the former itself.
+/// text that every record has, if it names a log file or has several values, but few. A `listed` form finds the usual names itself.
 fn find_writer_fields(
     records: &[SampledRecord<'_>],
     lines: &[LinePlace],
@@ -421,7 +430,8 @@ fn find_writer_fields(
     let names_writers = |name: &String| {
         let values: Option<BTreeSet<_>> = records.iter().map(|record| value_of(record, name)).collect();
         values.is_some_and(|values| {
-            (2..=records.len() / 4).contains(&values.len()) && values.iter().all(is_name)
+            let are_few = (2..=records.len() / 4).contains(&values.len());
+            are_few && values.iter().all(is_name) || values.iter().all(|value| value.ends_with(b".log"))
         })
     };
     let has_usual_name = |name: &String| {
@@ -615,10 +625,14 @@ fn time_of(record: &SampledRecord<'_>, name: &str) -> Option<Nanos> {
     }
 }
 
+fn times_in(records: &[SampledRecord<'_>], name: &str) -> Vec<Nanos> {
+    records.iter().filter_map(|record| time_of(record, name)).collect()
+}
+
 /// Whether a field has times that mostly rise or mostly fall. A constant is a start time or an id, unless the sample is
 /// too small to tell.
 fn has_times(records: &[SampledRecord<'_>], name: &str) -> bool {
-    let times = Vec::from_iter(records.iter().filter_map(|record| time_of(record, name)));
+    let times = times_in(records, name);
     let rises = times.windows(2).filter(|pair| pair[0] < pair[1]).count();
     let falls = times.windows(2).filter(|pair| pair[0] > pair[1]).count();
     let is_ordered = 3 * rises.min(falls) <= rises.max(falls) && (rises + falls > 0 || times.len() < 3);

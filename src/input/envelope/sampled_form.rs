@@ -72,7 +72,7 @@ impl SampledForm {
         if let Some(mut parts) = self.frame_as_listed(row) {
             let listed = unwrapper.unwrap(&mut parts);
             found.line = found.line.or(listed.line.filter(|line| line.is_empty()));
-            found.level = listed.level;
+            found.level = listed.level.or(found.level);
             found.writer ^= listed.writer.rotate_left(1);
             if listed.stream != OutputStream::None {
                 found.stream = listed.stream;
@@ -217,6 +217,7 @@ impl SampledForm {
         };
         let mut parts = NamesByPart::from([
             (Part::Line, self.lines.iter().map(name_of).collect()),
+            (Part::Level, Vec::from_iter(self.level.clone())),
             (Part::Server, Vec::from_iter(self.server.clone())),
             (Part::Container, Vec::from_iter(self.container.clone())),
             (Part::Stream, Vec::from_iter(self.stream.clone())),

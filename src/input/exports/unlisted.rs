@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use memchr::memmem;
+
 use super::pieces::Piece;
 use super::{Export, ExportOptions, is_own_record, tables};
 use crate::event::envelope::EnvelopeFields;
@@ -9,9 +11,10 @@ use crate::input::envelope::catalog::{CATALOG, Form};
 use crate::input::envelope::fields::{Fields, Value};
 use crate::input::envelope::layout::Part;
 use crate::input::envelope::parts::Parts;
-use crate::input::envelope::sample::{find_fields, find_writers};
+use crate::input::envelope::sample::{find_fields, find_writers, has_reversed_trace};
 use crate::lexer::json;
 use crate::lexer::json_nesting::{ByteRole, Nesting};
+use crate::lexer::short_text::split_lines;
 use crate::lexer::timestamp::{parse_time, parse_time_prefix};
 
 const SAMPLE_RECORDS: usize = 200;
@@ -77,12 +80,19 @@ impl Sample {
     }
 }
 
+/// The user's names as an export's records spell them. A column may be named as its header shows it.
+fn names_in(export: &Export, options: &ExportOptions) -> EnvelopeFields {
+    let EnvelopeFields { line, time, level, server } = &options.named;
+    let spell = |name: &String| if export.form.table { tables::column_name(name) } else { name.clone() };
+    let [line, time, level, server] = [line, time, level, server].map(|name| name.as_ref().map(spell));
+    EnvelopeFields { line, time, level, server }
+}
+
 /// Adds the user's names to a listed form, and for each part that the records lack, the field that has its content.
 pub(super) fn complete(mut export: Export, head: &[u8], options: &ExportOptions) -> Export {
     let sample = Sample::take(&export, head);
-    options
-        .named
-        .warn_of_missing("an export", |name| sample.records.iter().any(|record| record.get(name).is_some()));
+    let named = names_in(&export, options);
+    named.warn_of_missing("an export", |name| sample.records.iter().any(|record| record.get(name).is_some()));
     let lacks = |part| !sample.has(&export.form, part);
     let mut found = EnvelopeFields::default();
     if lacks(Part::Line) || lacks(Part::Time) || lacks(Part::Level) && export.form.table {
@@ -92,7 +102,7 @@ pub(super) fn complete(mut export: Export, head: &[u8], options: &ExportOptions)
         found.level.take_if(|_| !lacks(Part::Level));
     }
 
-    for names in [&found, &options.named] {
+    for names in [&found, &named] {
         if *names != EnvelopeFields::default() {
             export.form.to_mut().layout.prefer(names);
         }
@@ -112,9 +122,10 @@ pub(super) fn detect(head: &[u8], options: &ExportOptions) -> Option<Export> {
 
         let found = sample.find_fields();
         let has_line = found.line.is_some() || options.named.line.is_some();
+        let named = names_in(&export, options);
         let form = export.form.to_mut();
         form.layout.prefer(&found);
-        form.layout.prefer(&options.named);
+        form.layout.prefer(&named);
         form.layout.add_writers(sample.find_writers(form));
         form.layout.is_inferred = true;
         let has_time = sample.has(form, Part::Time);
@@ -160,11 +171,22 @@ fn documents(head: &[u8]) -> Vec<Export> {
         Export { form: Cow::Owned(form), header: None }
     };
     let head = head.trim_ascii_start();
-    if is_own_record(head) || is_timed_line(head) {
+    if is_reversed_output(head) {
+        let mut form = CATALOG.unlisted.clone();
+        form.json = Some(String::new());
+        vec![Export { form: Cow::Owned(form), header: None }]
+    } else if is_own_record(head) || is_timed_line(head) {
         Vec::new()
     } else {
         lists(head).into_iter().map(to_export).collect()
     }
+}
+
+/// Whether a text is JSON lines that must be sorted before their lines can be joined. `parse` unwraps any others as they come.
+fn is_reversed_output(head: &[u8]) -> bool {
+    let has_indented_text =
+        [&br#""\t"#[..], br#""  "#].iter().any(|start| memmem::find(head, start).is_some());
+    has_indented_text && has_reversed_trace(&Vec::from_iter(split_lines(head).take(SAMPLE_RECORDS)))
 }
 
 /// Whether the first of several JSON lines has a time of its own. Its lists are then details of one record.

@@ -146,10 +146,28 @@ impl FieldPath {
         KeyPath { text: self.own_name().as_bytes(), reach: self.reach }
     }
 
-    /// The name in the later rows of a record, which a stage that hides a field must cover too.
-    pub fn in_joined_rows<'a>(&self, text: &'a mut String) -> KeyPath<'a> {
-        *text = format!("{JOINED_ROWS}.{}", self.own_name());
-        KeyPath { text: text.as_bytes(), reach: self.reach.max(PathReach::Lists) }
+    /// Visits the name's values in the [later rows](JOINED_ROWS) of a record.
+    pub fn visit_joined(&self, batch: &Batch, row: usize, visit: Visitor<'_>) {
+        if batch.rows[row].records > 1 {
+            self.for_joined_lists(|path| record_fields::visit(batch, row, path, |covered, _| visit(covered)));
+        }
+    }
+
+    /// Removes those values. A stage that removes, renames or replaces a field must not leave them readable.
+    #[inline(always)]
+    pub fn remove_joined(&self, batch: &mut Batch, row: usize) {
+        if batch.rows[row].records > 1 {
+            self.for_joined_lists(|path| record_fields::edit(batch, row, path, JsonEdit::Remove));
+        }
+    }
+
+    #[cold]
+    fn for_joined_lists(&self, mut apply: impl FnMut(KeyPath<'_>)) {
+        // The list gets the prefix if the first row has a field of its name.
+        for prefix in ["", "log_"] {
+            let text = format!("{prefix}{JOINED_ROWS}.{}", self.own_name());
+            apply(KeyPath { text: text.as_bytes(), reach: self.reach.max(PathReach::Lists) });
+        }
     }
 
     /// Finds the batch's columns that are above or below the path.

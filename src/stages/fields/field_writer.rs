@@ -66,6 +66,8 @@ impl FieldWriter {
 
     fn write_own(&self, batch: &mut Batch, row: usize, pair: RecordField) -> Option<()> {
         let path = &self.target.path;
+        path.remove_joined(batch, row);
+
         let found = self.target.resolve_as(batch, row, path.in_record());
         if found.is_only_listed() {
             return self.write_elements(batch, row, found.path, pair.value);

@@ -137,49 +137,62 @@ fn members_of(object: &[u8]) -> Vec<Member<'_>> {
     all
 }
 
-/// The text of each member of `own` that `previous` lacks or has with another value. Of an inner object, only those count.
+/// The text of each member of `own` that `previous` lacks or has with another value.
+///
+/// An inner object with such a member keeps its unchanged ones too: `"name":"password"` shows that `value` is a secret.
 fn changed_members(previous: &[u8], own: &[u8], parent: &[u8], line: &[u8]) -> Vec<Vec<u8>> {
     let previous = FxHashMap::from_iter(members_of(previous).into_iter().map(|member| (member.key, member)));
-    let mut changed = Vec::new();
+    let mut kept = Vec::new();
+    let mut has_change = false;
 
     for member in members_of(own) {
         let before = previous.get(member.key);
         if before.is_some_and(|before| before.value == member.value) {
+            kept.extend((!parent.is_empty()).then(|| member_text(member.key, member.value)));
             continue;
         }
 
         let path = [parent, member.key].concat();
         let before = before.map(|before| before.text()).unwrap_or_default();
         let text = member.text();
-        if is_in_record(&path, text.trim_ascii(), &before, line) {
+        if is_dispensable(&path, text.trim_ascii(), &before, line) {
             continue;
         }
 
         // An envelope within an envelope is an object in a string.
-        if text.starts_with(b"{") && path.len() < MAX_PATH_LEN && json::is_value(text.trim_ascii()) {
-            let inner = changed_members(&before, &text, &[&path[..], b"."].concat(), line);
-            changed.extend(to_text(&inner).map(|object| member_text(member.key, &object)));
-        } else {
-            changed.push(member_text(member.key, member.value));
-        }
+        let value =
+            if text.starts_with(b"{") && path.len() < MAX_PATH_LEN && json::is_value(text.trim_ascii()) {
+                to_text(&changed_members(&before, &text, &[&path[..], b"."].concat(), line))
+            } else {
+                Some(member.value.to_vec())
+            };
+        has_change |= value.is_some();
+        kept.extend(value.map(|value| member_text(member.key, &value)));
     }
-    changed
+    if has_change { kept } else { Vec::new() }
 }
 
-/// Whether the record stands for a row's value: it is the line, the row's own id, its time, or a harmless level.
-fn is_in_record(path: &[u8], text: &[u8], before: &[u8], line: &[u8]) -> bool {
+/// Whether a changed value says nothing about the record: it is the line, or only the row's number, time or harmless level.
+fn is_dispensable(path: &[u8], text: &[u8], before: &[u8], line: &[u8]) -> bool {
     let key = path.rsplit(|byte| *byte == b'.').next().unwrap_or(path);
     let is_line = text == line || is_line_key(key) && !line.is_empty() && text.ends_with(line);
+    let is_number = is_bookkeeping(path) && !before.is_empty();
+    // Any large number can be read as a time.
+    let is_time = is_same(text, before) && (names_time(key) || !text.iter().all(u8::is_ascii_digit));
     // A service that guesses each row's level gives a stack frame its default.
     let is_level = matches!(role(key), Some(KeyRole::Level(_))) || Level::parse(before).is_some();
     let is_harmless = is_level && Level::parse(text).is_some_and(|level| level < Level::Warn);
 
-    text.is_empty()
-        || is_line
-        || is_harmless
-        || is_bookkeeping(path)
-        || is_same(text, before)
-        || path == EXPORT_MEMBERS.as_bytes()
+    text.is_empty() || is_line || is_number || is_time || is_harmless || path == EXPORT_MEMBERS.as_bytes()
+}
+
+fn names_time(key: &[u8]) -> bool {
+    let key = lossy_str(key).to_ascii_lowercase();
+    key.contains("time")
+        || key.contains("date")
+        || key.starts_with("ts")
+        || key == "at"
+        || key.ends_with("_at")
 }
 
 /// An envelope as a JSON object. One of text has the `key=value` pairs that precede its line.
@@ -216,13 +229,16 @@ mod tests {
 
     #[test]
     fn a_row_adds_what_neither_its_line_nor_the_row_before_has() {
-        let previous = r#"{"at":"2026-05-04T15:00:01.1Z","out":"x","status":"error","pod":{"a":1,"b":2}}"#;
+        let previous = r#"{"at":"2026-05-04T15:00:01.1Z","out":"x","status":"error","offset":6,
+            "pod":{"a":1,"b":2},"account":1773111600,"ingestionTime":1773111600000}"#;
         for (own, expected) in [
             (r#"{"at":"2026-05-04T15:00:01.9Z","out":"  at \"y\"\n","status":"info","offset":7}"#, None),
             (r#"{"message":"stdout F   at \"y\"","note":"","gone":null,"pod":{"b":2,"a":1}}"#, None),
             (r#"{"at":"2026-05-04T15:00:03Z"}"#, Some(r#"{"at":"2026-05-04T15:00:03Z"}"#)),
             (r#"{"status":"fatal","mode":"debug"}"#, Some(r#"{"status":"fatal","mode":"debug"}"#)),
-            (r#"{"pod":{"a":1,"b":3,"id":"k"}}"#, Some(r#"{"pod":{"b":3,"id":"k"}}"#)),
+            (r#"{"pod":{"a":1,"b":3,"id":"k"}}"#, Some(r#"{"pod":{"a":1,"b":3,"id":"k"}}"#)),
+            (r#"{"account":1773111601,"ingestionTime":1773111600001}"#, Some(r#"{"account":1773111601}"#)),
+            (r#"{"payment":{"sequence":4}}"#, Some(r#"{"payment":{"sequence":4}}"#)),
             (r#"{"out":"{\"log\":\"at \\\"y\\\"\",\"n\":1}"}"#, Some(r#"{"out":{"n":1}}"#)),
             (r#"{"note":"{not json"}"#, Some(r#"{"note":"{not json"}"#)),
             (r#"status=error order="A \"7\"" msg="at \"y\"""#, Some(r#"{"order":"A \"7\""}"#)),

@@ -13,7 +13,8 @@ use crate::grammar::key_aliases::{KeyRole, role};
 use crate::input::envelope::place::pairs_of;
 
 /// The keys under which shippers and services number each row.
-const BOOKKEEPING: [&str; 7] = ["offset", "insertId", "eventId", "_id", "seq", "sequence", "__CURSOR"];
+const BOOKKEEPING: [&str; 9] =
+    ["offset", "insertId", "eventId", "_id", "seq", "sequence", "__CURSOR", "_cd", "_serial"];
 
 /// The same, but only at the top of a row. Inside an object, they identify that object.
 const ROW_IDS: [&[u8]; 2] = [b"id", b"uuid"];

@@ -19,7 +19,6 @@ use crate::masking::mask::{self, COPY_MIN, SecretSpan, UnescapedLayers, is_whole
 use crate::masking::secret_patterns::find_matches;
 use crate::masking::secret_values::Mask;
 use crate::stages::fields::field_path::{BoundPath, FieldPath};
-use crate::stages::fields::record_fields;
 use crate::stages::watch::{StepList, Steps};
 
 use super::text_if_invalid_json;
@@ -191,11 +190,7 @@ impl<'a> Rewriter<'a> {
             // To mask too much is safer, so a name also covers the dotted keys beside an exact one.
             let covered = KeyPath { text: bound.resolve(batch, row).path.text, ..path.as_written() };
             bound.visit(batch, row, covered, &mut |covered| add_scalars(covered.value, &mut found));
-            if r.records > 1 {
-                record_fields::visit(batch, row, path.in_joined_rows(&mut String::new()), |covered, _| {
-                    add_scalars(covered.value, &mut found)
-                });
-            }
+            path.visit_joined(batch, row, &mut |covered| add_scalars(covered.value, &mut found));
         }
         // nginx writes `-` for no user.
         found.retain(|span| !span.plain.iter().all(|byte| byte.is_ascii_punctuation() || *byte == b' '));
