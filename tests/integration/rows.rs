@@ -642,6 +642,14 @@ fn a_joined_rows_fields_can_be_asked_for_and_are_masked() {
     assert_eq!(events[0]["joined_rows"][1]["password"], events[0]["password"]);
     assert!(!events[0].to_string().contains("-secret"), "{events:?}");
 
+    for first in [pair("one-secret"), json!({ "name": "password" })] {
+        let mut rows = [first, pair("two-secret")];
+        rows[0]["message"] = json!(line("ERROR"));
+        rows[1]["message"] = json!("    at pay (shop.js:1:2)");
+        let output = run_on(&to_lines(rows), &["logs", "--format=json", "--redact"]).json()[0].to_string();
+        assert!(output.contains("joined_rows") && !output.contains("-secret"), "{output}");
+    }
+
     for stage in [
         "{ drop: [user] }",
         "{ redact: { fields: [user] } }",
@@ -667,8 +675,11 @@ fn a_trace_is_joined_in_either_order_and_apart_from_another_files_lines() {
             rows.reverse();
         }
 
-        let errors = run_on(&to_lines(rows), &["logs", "--format=json", "--level=error"]).messages();
-        assert_eq!(errors, vec![trace.join("\n"); rounds]);
+        let log = to_lines(rows);
+        for log in [log.replace("\\t", "\\u0009"), log] {
+            let errors = run_on(&log, &["logs", "--format=json", "--level=error"]).messages();
+            assert_eq!(errors, vec![trace.join("\n"); rounds]);
+        }
     }
 }
 
@@ -682,4 +693,10 @@ fn a_column_is_named_as_its_header_shows_it() {
         json!([event["timestamp"], event["message"]]),
         json!(["2026-05-04T15:00:01.000000000Z", "paid"])
     );
+}
+
+#[test]
+fn a_scripts_path_does_not_swallow_the_next_record() {
+    let events = run_on(&format!("/app/x.js:12\n{}\n", line("ERROR")), &["logs", "--format=json"]).json();
+    assert_eq!(column(&events, "level"), json!([null, "ERROR"]));
 }

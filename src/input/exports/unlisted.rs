@@ -185,7 +185,7 @@ fn documents(head: &[u8]) -> Vec<Export> {
 /// Whether a text is JSON lines that must be sorted before their lines can be joined. `parse` unwraps any others as they come.
 fn is_reversed_output(head: &[u8]) -> bool {
     let has_indented_text =
-        [&br#""\t"#[..], br#""  "#].iter().any(|start| memmem::find(head, start).is_some());
+        [&br#""\t"#[..], br#""\u0009"#, br#""  "#].iter().any(|start| memmem::find(head, start).is_some());
     has_indented_text && has_reversed_trace(&Vec::from_iter(split_lines(head).take(SAMPLE_RECORDS)))
 }
 

@@ -453,7 +453,8 @@ impl ContinuationState {
             RecordClass::Node => {
                 if self.phase == Phase::Start {
                     self.phase = Phase::SecondLine;
-                    return true;
+                    // No source line starts with a time.
+                    return formats::parse_time_prefix(line.strip_prefix(b"[").unwrap_or(line)).is_none();
                 }
                 if line.starts_with(b"Node.js v") {
                     self.phase = Phase::Ended;

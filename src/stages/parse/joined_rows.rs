@@ -20,6 +20,12 @@ use crate::lexer::short_text::lossy_str;
 /// A record with this many fields gains no more names. Further members are listed.
 const MAX_FIELDS: usize = 256;
 
+/// Only the members beside this one show whether it is a secret, as in `"name":"password"`. It is never taken from them.
+const DESCRIBED_KEY: &[u8] = b"value";
+
+/// The numbers of rows that are inside an object. Any other there, such as `user._id`, belongs to that object.
+const NESTED_NUMBERS: [&str; 4] = ["log.offset", "log.record.uid", "._cd", "._serial"];
+
 /// What the later rows of an open record have added.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinedRows {
@@ -81,17 +87,20 @@ impl JoinedRows {
         let mut listed: Vec<Vec<u8>> = Vec::new();
         for change in &self.changes {
             let mut others = Vec::new();
+            let mut has_other_value = false;
             for Member { key, value, .. } in members_of(change.as_bytes()) {
                 match known.get(key) {
-                    Some(other) if *other == value => {}
-                    None if known.len() < MAX_FIELDS => {
+                    None if known.len() < MAX_FIELDS && key != DESCRIBED_KEY => {
                         known.insert(key.into(), value);
                         gained.push(member_text(key, value));
                     }
-                    _ => others.push(member_text(key, value)),
+                    other => {
+                        has_other_value |= other != Some(&value);
+                        others.push(member_text(key, value));
+                    }
                 }
             }
-            listed.extend(to_text(&others));
+            listed.extend(to_text(&others).filter(|_| has_other_value));
         }
 
         if let Some(object) = to_text(&gained) {
@@ -139,16 +148,18 @@ fn members_of(object: &[u8]) -> Vec<Member<'_>> {
 
 /// The text of each member of `own` that `previous` lacks or has with another value.
 ///
-/// An inner object with such a member keeps its unchanged ones too: `"name":"password"` shows that `value` is a secret.
+/// An inner object with such a member keeps its unchanged ones too, for `redact` to see. So does a row with [`DESCRIBED_KEY`].
 fn changed_members(previous: &[u8], own: &[u8], parent: &[u8], line: &[u8]) -> Vec<Vec<u8>> {
     let previous = FxHashMap::from_iter(members_of(previous).into_iter().map(|member| (member.key, member)));
+    let own = members_of(own);
+    let stays_whole = !parent.is_empty() || own.iter().any(|member| member.key == DESCRIBED_KEY);
     let mut kept = Vec::new();
     let mut has_change = false;
 
-    for member in members_of(own) {
+    for member in own {
         let before = previous.get(member.key);
         if before.is_some_and(|before| before.value == member.value) {
-            kept.extend((!parent.is_empty()).then(|| member_text(member.key, member.value)));
+            kept.extend(stays_whole.then(|| member_text(member.key, member.value)));
             continue;
         }
 
@@ -176,23 +187,24 @@ fn changed_members(previous: &[u8], own: &[u8], parent: &[u8], line: &[u8]) -> V
 fn is_dispensable(path: &[u8], text: &[u8], before: &[u8], line: &[u8]) -> bool {
     let key = path.rsplit(|byte| *byte == b'.').next().unwrap_or(path);
     let is_line = text == line || is_line_key(key) && !line.is_empty() && text.ends_with(line);
-    let is_number = is_bookkeeping(path) && !before.is_empty();
+    let is_of_row = key == path || NESTED_NUMBERS.iter().any(|end| path.ends_with(end.as_bytes()));
+    let is_number = is_of_row && is_bookkeeping(path) && !before.is_empty();
     // Any large number can be read as a time.
     let is_time = is_same(text, before) && (names_time(key) || !text.iter().all(u8::is_ascii_digit));
     // A service that guesses each row's level gives a stack frame its default.
-    let is_level = matches!(role(key), Some(KeyRole::Level(_))) || Level::parse(before).is_some();
-    let is_harmless = is_level && Level::parse(text).is_some_and(|level| level < Level::Warn);
+    let is_harmless = names_level(key) && Level::parse(text).is_some_and(|level| level < Level::Warn);
 
     text.is_empty() || is_line || is_number || is_time || is_harmless || path == EXPORT_MEMBERS.as_bytes()
 }
 
 fn names_time(key: &[u8]) -> bool {
     let key = lossy_str(key).to_ascii_lowercase();
-    key.contains("time")
-        || key.contains("date")
-        || key.starts_with("ts")
-        || key == "at"
-        || key.ends_with("_at")
+    key.contains("time") || key.ends_with("_at") || matches!(&*key, "at" | "date" | "ts" | "tsns")
+}
+
+fn names_level(key: &[u8]) -> bool {
+    let has_word = lossy_str(key).to_ascii_lowercase().contains("level");
+    has_word || key == b"status" || matches!(role(key), Some(KeyRole::Level(_)))
 }
 
 /// An envelope as a JSON object. One of text has the `key=value` pairs that precede its line.
@@ -230,6 +242,7 @@ mod tests {
     #[test]
     fn a_row_adds_what_neither_its_line_nor_the_row_before_has() {
         let previous = r#"{"at":"2026-05-04T15:00:01.1Z","out":"x","status":"error","offset":6,
+            "user":{"_id":"a"},"mode":"error","name":"password","value":"a",
             "pod":{"a":1,"b":2},"account":1773111600,"ingestionTime":1773111600000}"#;
         for (own, expected) in [
             (r#"{"at":"2026-05-04T15:00:01.9Z","out":"  at \"y\"\n","status":"info","offset":7}"#, None),
@@ -238,7 +251,8 @@ mod tests {
             (r#"{"status":"fatal","mode":"debug"}"#, Some(r#"{"status":"fatal","mode":"debug"}"#)),
             (r#"{"pod":{"a":1,"b":3,"id":"k"}}"#, Some(r#"{"pod":{"a":1,"b":3,"id":"k"}}"#)),
             (r#"{"account":1773111601,"ingestionTime":1773111600001}"#, Some(r#"{"account":1773111601}"#)),
-            (r#"{"payment":{"sequence":4}}"#, Some(r#"{"payment":{"sequence":4}}"#)),
+            (r#"{"user":{"_id":"b"},"mode":"info"}"#, Some(r#"{"user":{"_id":"b"},"mode":"info"}"#)),
+            (r#"{"name":"password","value":"b"}"#, Some(r#"{"name":"password","value":"b"}"#)),
             (r#"{"out":"{\"log\":\"at \\\"y\\\"\",\"n\":1}"}"#, Some(r#"{"out":{"n":1}}"#)),
             (r#"{"note":"{not json"}"#, Some(r#"{"note":"{not json"}"#)),
             (r#"status=error order="A \"7\"" msg="at \"y\"""#, Some(r#"{"order":"A \"7\""}"#)),
