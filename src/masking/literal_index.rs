@@ -24,7 +24,34 @@ const CASE_BIT: u8 = 0x20;
 pub struct LiteralIndex<T> {
     /// The number of a bucket, or 0.
     table: Box<[u8; SLOTS]>,
-    buckets: Vec<Vec<(Box<[u8]>, T)>>,
+    buckets: Vec<Vec<Literal<T>>>,
+}
+
+#[derive(Clone, PartialEq)]
+struct Literal<T> {
+    /// The bits of the [`first_word`] that count: those of the text, without the case of its letters.
+    mask: u64,
+    /// Their values.
+    start: u64,
+    text: Box<[u8]>,
+    tag: T,
+}
+
+impl<T> Literal<T> {
+    fn new(text: &[u8], tag: T) -> Literal<T> {
+        let to_mask = |byte: &u8| if byte.is_ascii_alphabetic() { !CASE_BIT } else { u8::MAX };
+        let mask = first_word(&Vec::from_iter(text.iter().map(to_mask)));
+        Literal { mask, start: first_word(text) & mask, text: text.into(), tag }
+    }
+
+    /// `word` is the [`first_word`] of `text`.
+    #[inline(always)]
+    fn starts(&self, word: u64, text: &[u8]) -> bool {
+        word & self.mask == self.start
+            && text.get(..self.text.len()).is_some_and(|found| {
+                found.len() <= size_of::<u64>() || found.eq_ignore_ascii_case(&self.text)
+            })
+    }
 }
 
 impl<T: Copy + PartialEq> LiteralIndex<T> {
@@ -37,7 +64,7 @@ impl<T: Copy + PartialEq> LiteralIndex<T> {
             for third in bytes.get(2).map_or(0..=u8::MAX, |third| *third..=*third) {
                 let number = &mut index.table[slot([bytes[0], bytes[1], third])];
                 *number = if *number == 0 { own } else { *number };
-                let (bucket, entry) = (&mut index.buckets[usize::from(*number)], (bytes.into(), *tag));
+                let (bucket, entry) = (&mut index.buckets[usize::from(*number)], Literal::new(bytes, *tag));
                 if !bucket.contains(&entry) {
                     bucket.push(entry);
                 }
@@ -100,19 +127,30 @@ impl<T: Copy + PartialEq> LiteralIndex<T> {
         numbers: [u8; STEP],
         f: &mut impl FnMut(Range<usize>, T) -> ControlFlow<B>,
     ) -> ControlFlow<B> {
-        let mut rest = u128::from_le_bytes(numbers);
-        while rest != 0 {
-            let at = rest.trailing_zeros() as usize / 8;
-            rest &= !(0xff << (8 * at));
-            for (literal, tag) in &self.buckets[usize::from(numbers[at])] {
-                let range = first + at..first + at + literal.len();
-                if text.get(range.clone()).is_some_and(|found| found.eq_ignore_ascii_case(literal)) {
-                    f(range, *tag)?;
+        let mut offsets =
+            dispatch!(Level::baseline(), simd => u8x16::from_slice(simd, &numbers).simd_ne(0).to_bitmask());
+        while offsets != 0 {
+            let at = offsets.trailing_zeros() as usize % STEP;
+            offsets &= offsets - 1;
+
+            let start = first + at;
+            let rest = text.get(start..).unwrap_or_default();
+            let word = first_word(rest);
+            for literal in &self.buckets[usize::from(numbers[at])] {
+                if literal.starts(word, rest) {
+                    f(start..start + literal.text.len(), literal.tag)?;
                 }
             }
         }
         ControlFlow::Continue(())
     }
+}
+
+/// The first eight bytes of a text, and zeros after a shorter one.
+#[inline(always)]
+fn first_word(text: &[u8]) -> u64 {
+    let padded = || std::array::from_fn(|at| text.get(at).copied().unwrap_or(0));
+    u64::from_le_bytes(text.first_chunk().copied().unwrap_or_else(padded))
 }
 
 /// Hashes three bytes, regardless of their case.
@@ -149,8 +187,11 @@ mod tests {
         #[test]
         fn finds_what_an_automaton_finds(
             literals in prop::collection::vec("[abcdefKL_\\\\é]{2,5}", 1..300),
+            long in "[abK_]{7,12}",
             text in "[abcdefABkL_\\\\|é\0 ]{0,70}",
         ) {
+            let text = format!("{}!{text}{}", &long[..long.len() - 1], long.to_uppercase());
+            let literals = [literals, vec![long]].concat();
             let automaton = AhoCorasick::builder().ascii_case_insensitive(true).build(&literals).unwrap();
             let hits = automaton.find_overlapping_iter(&text);
             let mut expected: Vec<_> = hits.map(|hit| (hit.start(), hit.end(), hit.pattern().as_usize())).collect();

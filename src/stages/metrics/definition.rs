@@ -252,11 +252,8 @@ fn update_exemplar(series: &mut SeriesRow, batch: &Batch, row: &Row, amount: &Am
     }
     let mut scratch = Vec::new();
     for pair in batch.record_fields(row) {
-        let Some(name) =
-            REQUEST_ID_FIELDS.iter().find(|name| **name == batch.text.plain(pair.key, &mut scratch))
-        else {
-            continue;
-        };
+        let key = batch.text.plain(pair.key, &mut scratch);
+        let Some(name) = REQUEST_ID_FIELDS.iter().find(|name| **name == key) else { continue };
         let mut value = Vec::new();
         write_label(batch.cell_value(pair.value), &mut value);
         if !value.is_empty() {
