@@ -70,14 +70,18 @@ pub fn leading_digits(text: &[u8]) -> usize {
 /// The offset of the first backslash.
 #[inline(always)]
 pub fn find_backslash(text: &[u8]) -> Option<usize> {
-    if let Some(block) = text.first_chunk::<BLOCK>() {
+    let mut rest = text;
+    // A call pays only for longer text.
+    for _ in 0..3 {
+        let Some((block, later)) = rest.split_first_chunk::<BLOCK>() else { break };
         let found =
             dispatch!(Level::baseline(), simd => u8x32::from_slice(simd, block).simd_eq(b'\\').to_bitmask());
         if found != 0 {
-            return Some(found.trailing_zeros() as usize);
+            return Some(text.len() - rest.len() + found.trailing_zeros() as usize);
         }
+        rest = later;
     }
-    memchr::memchr(b'\\', text)
+    Some(text.len() - rest.len() + memchr::memchr(b'\\', rest)?)
 }
 
 /// The number of leading bytes that a `key=value` pair shows as they are: printable ASCII without blanks, quotes, equals
@@ -182,11 +186,17 @@ pub fn lossy_str(text: &[u8]) -> Cow<'_, str> {
     simdutf8::basic::from_utf8(text).map_or_else(|_| String::from_utf8_lossy(text), Cow::Borrowed)
 }
 
+/// A bit for each offset at which two blocks differ.
+#[inline(always)]
+pub fn differing_bytes(a: &[u8; BLOCK], b: &[u8; BLOCK]) -> u32 {
+    let same = dispatch!(Level::baseline(), simd => u8x32::from_slice(simd, a).simd_eq(u8x32::from_slice(simd, b)).to_bitmask());
+    !(same as u32)
+}
+
 /// Whether two blocks have the same first `length` bytes.
 #[inline(always)]
 pub fn have_prefix(a: &[u8; BLOCK], b: &[u8; BLOCK], length: usize) -> bool {
-    let same = dispatch!(Level::baseline(), simd => u8x32::from_slice(simd, a).simd_eq(u8x32::from_slice(simd, b)).to_bitmask());
-    same.trailing_ones() as usize >= length
+    differing_bytes(a, b).trailing_zeros() as usize >= length
 }
 
 /// Appends the first `length` bytes of `text`. It is fastest if `text` has a whole block.

@@ -8,14 +8,14 @@ mod escaped;
 mod export_members;
 mod exported;
 mod journal;
+mod key_plan;
 mod member_use;
 mod nested;
-mod shape_cache;
 mod times;
 
+use key_plan::{KeyPlan, Members};
 use member_use::{MemberUse, Ranks};
 use nested::{read_log, read_mongodb, read_properties, read_record};
-use shape_cache::ShapeCache;
 use times::{is_in_seconds, read_request_start, read_time};
 
 use crate::event::json::{self, JsonMember, JsonType};
@@ -27,6 +27,17 @@ use crate::grammar::level_scale::{LevelScale, level_word};
 use crate::lexer::client_entry::ClientEntry;
 use crate::lexer::short_text::{BLOCK, is_utf8};
 use crate::lexer::timestamp::TimeReader;
+
+/// The keys that show a program with conventions of its own: a desktop client, journald, Serilog and Envoy. A document with one
+/// is never [simple](JsonReader::read_simple).
+const DIALECT_KEYS: [&[u8]; 4] = [b"cwd", b"MESSAGE", b"@t", b"response_code"];
+
+/// How the quotes of a document are stored.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Quoting {
+    Plain,
+    Escaped,
+}
 
 /// Parsed values that are stored in columns rather than in the row.
 #[derive(Clone, Copy, Debug, Default)]
@@ -67,10 +78,11 @@ pub struct JsonRecord {
 /// Parses JSON records, reusing its buffers and caches.
 #[derive(Debug, Default)]
 pub struct JsonReader {
-    members: Vec<(JsonMember, Option<KeyRole>)>,
+    members: Members,
     inner: Vec<JsonMember>,
     iso: TimeReader,
-    shapes: ShapeCache,
+    plain_plan: KeyPlan<false>,
+    escaped_plan: KeyPlan<true>,
     /// The scale of the log that the next record is from.
     pub scale: LevelScale,
     /// Tool name, call, error and duration of the last exported record that had tool fields.
@@ -102,30 +114,19 @@ impl JsonReader {
         span: Span,
         dropped_levels: Levels,
     ) -> Option<JsonRecord> {
-        let mut doc = JsonRecord::default();
-        let mut picked = PickedMembers::default();
-        let source = RecordSource::from_row(batch, row);
+        let (text, padded) = (batch.text.stored(span), padded(&batch.text, span));
+        let known = self.plain_plan.scan(padded, text.len(), &mut self.members);
+        if known.is_none() {
+            self.scan_plain(padded, text.len())?;
+        }
+        is_utf8(text).then_some(())?;
+
+        if known.is_some_and(|keys| !keys.has_dialect)
+            && let Some(doc) = self.read_simple(batch, span, dropped_levels)
         {
-            let text = batch.text.stored(span);
-            self.members.clear();
-            let members = &mut self.members;
-            let padded = padded(&batch.text, span);
-            let end = json::members(padded, |m| members.push((m, role(&padded[m.key.0..m.key.1]))))?;
-            if !text.get(end..)?.iter().all(u8::is_ascii_whitespace) || !is_utf8(text) {
-                return None;
-            }
-            self.pick_members(text, span, source, &mut doc, &mut picked);
-            if !picked.has_usual_message {
-                self.read_client_entry(text, span, &mut doc, &mut picked);
-            }
+            return Some(doc);
         }
-        if picked.is_journal {
-            self.read_journal(batch, span, &mut doc, &picked);
-        }
-        if picked.wants_pairs(&doc, dropped_levels) {
-            self.push_pairs(batch, span, &mut doc, &picked);
-        }
-        Some(doc)
+        Some(self.read_members(batch, row, span, Quoting::Plain, dropped_levels))
     }
 
     /// Parses a flat object in escaped text without unescaping it; see [`escaped`].
@@ -137,32 +138,70 @@ impl JsonReader {
         span: Span,
         dropped_levels: Levels,
     ) -> Option<JsonRecord> {
-        if let Some(doc) = self.read_cached(batch, span, dropped_levels) {
-            return Some(doc);
+        let padded = padded(&batch.text, span);
+        let known = self.escaped_plan.scan(padded, span.len(), &mut self.members);
+        if known.is_none() {
+            self.scan_escaped(padded, span.len())?;
         }
-        let (mut doc, mut picked) = (JsonRecord::default(), PickedMembers::default());
-        let source = RecordSource::from_row(batch, row);
-        let text = batch.text.stored(span);
-        self.members.clear();
-        let (members, padded) = (&mut self.members, padded(&batch.text, span));
-        escaped::members(
-            padded,
-            text.len(),
-            #[inline(always)]
-            |m| members.push((m, role(&padded[m.key.0..m.key.1]))),
-        )?;
+
         // Only the quotes are escaped, and the values exclude them.
         let span = span.escaped(false);
-        self.pick_members(text, span, source, &mut doc, &mut picked);
+        if known.is_some_and(|keys| !keys.has_dialect)
+            && let Some(doc) = self.read_simple(batch, span, dropped_levels)
+        {
+            return Some(doc);
+        }
+        Some(self.read_members(batch, row, span, Quoting::Escaped, dropped_levels))
+    }
+
+    /// Finds the members of any object in the first `length` bytes of a text.
+    #[inline(never)]
+    fn scan_plain(&mut self, text: &[u8], length: usize) -> Option<()> {
+        self.members.clear();
+        let end = json::members(text, |m| self.members.push((m, role(&text[m.key.0..m.key.1]))))?;
+        text.get(end..length)?.iter().all(u8::is_ascii_whitespace).then_some(())?;
+        self.plain_plan.learn(&text[..length], &self.members);
+        Some(())
+    }
+
+    /// The same for a flat object in escaped text.
+    #[inline(never)]
+    fn scan_escaped(&mut self, text: &[u8], length: usize) -> Option<()> {
+        self.members.clear();
+        escaped::members(
+            text,
+            length,
+            #[inline(always)]
+            |m| self.members.push((m, role(&text[m.key.0..m.key.1]))),
+        )?;
+        self.escaped_plan.learn(&text[..length], &self.members);
+        Some(())
+    }
+
+    /// Reads the scanned members of any document.
+    #[inline(never)]
+    fn read_members(
+        &mut self,
+        batch: &mut Batch,
+        row: &Row,
+        span: Span,
+        quoting: Quoting,
+        dropped_levels: Levels,
+    ) -> JsonRecord {
+        let (mut doc, mut picked) = (JsonRecord::default(), PickedMembers::default());
+        let text = batch.text.stored(span);
+        self.pick_members(text, span, RecordSource::from_row(batch, row), &mut doc, &mut picked);
+        if quoting == Quoting::Plain && !picked.has_usual_message {
+            self.read_client_entry(text, span, &mut doc, &mut picked);
+        }
+
         if picked.is_journal {
             self.read_journal(batch, span, &mut doc, &picked);
-        } else {
-            self.shapes.insert(text, &self.members, &picked);
         }
         if picked.wants_pairs(&doc, dropped_levels) {
             self.push_pairs(batch, span, &mut doc, &picked);
         }
-        Some(doc)
+        doc
     }
 
     /// Takes the message and the level of a desktop client's entry.

@@ -1067,6 +1067,7 @@ impl MultilineBatch<'_> {
     }
 
     /// Processes a row that definitely starts a record. Returns `false` if the normal path must handle it.
+    #[inline(always)]
     fn try_fast_path(&mut self, at: u32, row: &Row) -> bool {
         let is_unseen = row.flags == RowFlags::PREFILTER_MISS;
         if !is_unseen && row.flags != RowFlags::default() || row.origin != 0 || row.raw.is_side() {
@@ -1129,7 +1130,7 @@ impl MultilineBatch<'_> {
     }
 
     /// Closes a record, without parsing it if its hint is sufficient.
-    #[inline]
+    #[inline(always)]
     fn close_with_hint(&mut self, slot: usize) {
         let open = &mut self.scratch.open[slot];
         match open.hint {

@@ -6,7 +6,7 @@
 //! * Values must be strings, numbers, `true`, `false` or `null`. Anything else gives `None`; the caller then unescapes
 //!   the text and uses the general JSON reader, which is the reference implementation.
 //!
-//! Without it, the benchmark W2a takes 32 % more CPU time; that includes the loss of the shape cache.
+//! Without it, the benchmark W2a takes 32 % more CPU time; that includes the loss of the plan of keys.
 
 use crate::event::json::{self, JsonMember, JsonType};
 use crate::lexer::short_text::find_backslash;

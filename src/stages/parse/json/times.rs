@@ -31,7 +31,7 @@ impl JsonReader {
 
 /// Whether a time has no fraction: `"2026-01-27T16:47:30Z"`, `1769532450`.
 pub(super) fn is_in_seconds(value: &[u8]) -> bool {
-    if value.iter().any(|b| matches!(b, b'.' | b',')) {
+    if value.iter().rev().any(|b| matches!(b, b'.' | b',')) {
         return false;
     }
     let digits = value.iter().filter(|b| b.is_ascii_digit()).count();
