@@ -64,7 +64,8 @@ impl<T: Copy + PartialEq> LiteralIndex<T> {
             for third in bytes.get(2).map_or(0..=u8::MAX, |third| *third..=*third) {
                 let number = &mut index.table[slot([bytes[0], bytes[1], third])];
                 *number = if *number == 0 { own } else { *number };
-                let (bucket, entry) = (&mut index.buckets[usize::from(*number)], Literal::new(bytes, *tag));
+                let bucket = &mut index.buckets[usize::from(*number)];
+                let entry = Literal::new(bytes, *tag);
                 if !bucket.contains(&entry) {
                     bucket.push(entry);
                 }

@@ -100,7 +100,9 @@ impl JoinedRows {
                     }
                 }
             }
-            listed.extend(to_text(&others).filter(|_| has_other_value));
+            if has_other_value {
+                listed.extend(to_text(&others));
+            }
         }
 
         if let Some(object) = to_text(&gained) {
@@ -140,8 +142,11 @@ impl<'a> Member<'a> {
 fn members_of(object: &[u8]) -> Vec<Member<'_>> {
     let mut all = Vec::new();
     json::members(object, |found| {
-        let (key, value) = (&object[found.key.0..found.key.1], &object[found.value.0..found.value.1]);
-        all.extend((found.kind != JsonType::Null).then_some(Member { key, value, kind: found.kind }));
+        if found.kind != JsonType::Null {
+            let key = &object[found.key.0..found.key.1];
+            let value = &object[found.value.0..found.value.1];
+            all.push(Member { key, value, kind: found.kind });
+        }
     });
     all
 }
@@ -216,8 +221,10 @@ fn to_object<'a>(envelope: &'a str, line: &[u8]) -> Cow<'a, [u8]> {
 
     let prefix = envelope.trim_ascii_end().strip_suffix(line).unwrap_or(envelope);
     let to_member = |(name, found): (String, place::FoundLine)| {
-        let (mut key, mut value) = (Vec::new(), vec![b'"']);
+        let mut key = Vec::new();
         escape::escape_into(name.as_bytes(), &mut key);
+
+        let mut value = vec![b'"'];
         escape::escape_into(&found.to_text(prefix), &mut value);
         value.push(b'"');
         member_text(&key, &value)

@@ -114,7 +114,8 @@ impl JsonReader {
         span: Span,
         dropped_levels: Levels,
     ) -> Option<JsonRecord> {
-        let (text, padded) = (batch.text.stored(span), padded(&batch.text, span));
+        let text = batch.text.stored(span);
+        let padded = padded(&batch.text, span);
         let known = self.plain_plan.scan(padded, text.len(), &mut self.members);
         if known.is_none() {
             self.scan_plain(padded, text.len())?;
@@ -188,7 +189,8 @@ impl JsonReader {
         quoting: Quoting,
         dropped_levels: Levels,
     ) -> JsonRecord {
-        let (mut doc, mut picked) = (JsonRecord::default(), PickedMembers::default());
+        let mut doc = JsonRecord::default();
+        let mut picked = PickedMembers::default();
         let text = batch.text.stored(span);
         self.pick_members(text, span, RecordSource::from_row(batch, row), &mut doc, &mut picked);
         if quoting == Quoting::Plain && !picked.has_usual_message {

@@ -20,7 +20,7 @@ const MAX_STEPS: usize = 4096;
 const MAX_SUCCESSORS: usize = 16;
 const MAX_LEAD_LEN: usize = 128;
 
-/// After this many such documents the plan starts anew, because its keys may have gone out of use.
+/// After this many such documents the plan is reset, because its keys may no longer be used.
 const MAX_REFUSALS: u32 = 1 << 14;
 
 /// The members of a document, each with the role of its key.
