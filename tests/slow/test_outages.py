@@ -75,8 +75,9 @@ class Row:
 
 FAILS = r"search fails, \d+ (of|times)"
 REJECTS = "search rejects every call"
-# A restarted proxy does not know the tool's name.
-REFUSES = r"fails, \d+ of|refuses its clients"
+UNSERVED = "serves no client"
+# A restarted proxy does not know the tool's name. Calls that fail during a slow restart are counted beside the refusals.
+REFUSES = rf"fails, \d+ of|refuses its clients|{UNSERVED}, `tools/call` failed with 40[04]"
 NO_ANSWER = "search does not answer"
 NO_REPLICA = r"0 of \d live replicas"
 NO_CALL = {"probe": "the probe calls no tool, and the server's log shows no failure of its own"}
@@ -85,7 +86,6 @@ NO_END = {"group": "the balancer logs a call only when it ends or is cancelled"}
 OWN_LIMIT = {"probe": "the probes may have exhausted the limit themselves, so it is only a warning"}
 NO_SESSION = {"probe": "the probe has no session"}
 NO_FASTMCP = {f"fastmcp/{vantage}": "FastMCP shares no session" for vantage in VANTAGES}
-UNSERVED = "serves no client"
 
 TABLE = [
     Row("healthy", "", ""),
