@@ -442,6 +442,8 @@ impl<'a> Move<'a> {
             return;
         }
 
+        to.remove_joined(batch, moved.row);
+
         let path =
             if to.field.known().is_some() { KeyPath::to_value(to.name.as_bytes()) } else { to.as_written() };
         let found = target.resolve_as(batch, moved.row, path);
