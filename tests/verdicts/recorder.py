@@ -20,6 +20,8 @@ CLIENTS = {
     "python": [sys.executable, str(Path(__file__).with_name("client.py"))],
 }
 FALLBACK = "fell back to initialize"
+# The Python client reports a broken stream if an answer arrives just after its timeout.
+LATE = re.compile(f"(?i)timed out|timeout|BrokenResourceError|{FALLBACK}")
 
 
 class Replay(ThreadingHTTPServer):
@@ -72,7 +74,7 @@ def replay(command: list[str], cases: list[Case]) -> list[str]:
     pending = list(range(len(cases)))
     with Replay(cases) as server:
         Thread(target=server.serve_forever, daemon=True).start()
-        # Load can cause a timeout, and thereby a fallback. These cases run again with more time.
+        # Load can cause a timeout, and thereby a fallback or an early end. These cases run again with more time.
         for timeout in [3, 12]:
             server.reached.difference_update(pending)
             jobs = [
@@ -85,7 +87,7 @@ def replay(command: list[str], cases: list[Case]) -> list[str]:
             ]
             output = subprocess.check_output(command, input=compact(jobs), text=True)
             outcomes.update(zip(pending, json.loads(output), strict=True))
-            pending = [index for index in pending if re.search(f"(?i)timed out|timeout|{FALLBACK}", outcomes[index])]
+            pending = [index for index in pending if index not in server.reached or LATE.search(outcomes[index])]
         server.shutdown()
     for index, case in enumerate(cases):
         assert index in server.reached, f"{case.name} ended early: {outcomes[index]}"
