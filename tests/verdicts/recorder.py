@@ -20,7 +20,7 @@ CLIENTS = {
     "python": [sys.executable, str(Path(__file__).with_name("client.py"))],
 }
 FALLBACK = "fell back to initialize"
-# The Python client reports a broken stream if an answer arrives just after its timeout.
+# Under load, the Python client can also report a broken stream.
 LATE = re.compile(f"(?i)timed out|timeout|BrokenResourceError|{FALLBACK}")
 
 
