@@ -220,8 +220,9 @@ fn static_wrap_reaps_orphans_and_ends_on_stop() {
     let orphan = server.exec(["cat", "/tmp/orphan"]);
     assert!(server.exec(["cat", &format!("/proc/{orphan}/status")]).contains("PPid:\t1\n"));
     server.exec(["kill", &orphan]);
-    // A zombie keeps its directory.
-    wait_until("its removal", || !server.exec(["ls", "/proc"]).lines().any(|name| name == orphan));
+    // A zombie keeps its directory. Listing /proc would fail whenever another process ends meanwhile.
+    let probe = format!("[ -d /proc/{orphan} ] || echo gone");
+    wait_until("its removal", || server.exec(["sh", "-c", &probe]) == "gone");
     engine.cli(["stop", "--time=200", server.id()]);
     assert_eq!(server.wait(), 3);
 }
