@@ -216,16 +216,19 @@ class Chart(ClusterCase):
         installed = volumes()
         self.assertEqual(list(installed), ["mcpp-aggregator-0"])
 
-        self.assertIn('set kafka.readAs to ["unnamed"]', self.refusal("clusterName=east"))
+        self.assertIn('first set only kafka.readAs to ["unnamed","east"]', self.refusal("clusterName=east"))
         self.assertNotIn("WARNING", upgrade("--reuse-values"))
         self.assert_each_line_arrives_once()
         self.assertEqual(volumes(), installed)
         self.assertEqual(scrape(pod_address("aggregator", 9598), "mcp_tool_calls_total"), 7)
 
-        change("clusterName=east,kafka.readAs={unnamed},monitor.storage=1Gi")
+        notes = upgrade("--dry-run=server", "--reuse-values", "--set=clusterName=east,kafka.readAs={unnamed}")
+        self.assertRegex(notes, 'WARNING: .* skip the records of "east"')
+        self.assertNotIn("WARNING", change("kafka.readAs={unnamed,east}"))
+        self.assertNotIn("WARNING", change("clusterName=east,monitor.storage=1Gi"))
         until("the cluster's name", lambda: self.logs.events[-1].get("cluster") == "east")
         self.assert_each_line_arrives_once()
-        self.assertIn('set kafka.readAs to ["unnamed","east"]', self.refusal("clusterName=west"))
+        self.assertIn('first set only kafka.readAs to ["unnamed","east","west"]', self.refusal("clusterName=west,kafka.readAs={unnamed}"))
         installed["mcpp-monitor-0"] = volumes()["mcpp-monitor-0"]
         upgrade("--reuse-values")
 

@@ -42,8 +42,9 @@ kafka:
   # The clusters whose records this release reads besides its own; `unnamed` means those without a `clusterName`. The first
   # entry, or else `clusterName`, names the consumer groups: NAMESPACE-RELEASE-PART.CLUSTER, or for `unnamed` NAMESPACE-RELEASE-PART.
   # When an installed release gets the name `east`, `helm upgrade` stops until you choose. `helm template` and Argo CD cannot check.
-  #   [unnamed]  keeps the groups and their offsets. Leave it set, and in only one cluster of a Kafka.
-  #   [east]     starts new groups. They skip the unread records from before the upgrade, and repeat none.
+  #   [unnamed, east]  keeps the groups and their offsets. Leave it set, and in only one cluster of a Kafka. Roll it out before you
+  #                    set `clusterName`, because a consumer that is not yet replaced skips the records of a name that it does not know.
+  #   [east]           starts new groups. They skip the unread records from before the upgrade, and repeat none.
   readAs: []
 
 # For the pods of all parts, in the syntax of Kubernetes. `agent`, `aggregator` and `monitor` take the same six keys, which add to these.

@@ -45,7 +45,12 @@ filter: {{ join " or " $conditions }}
   {{- $names := include "mcpp.readAs" . | splitList "," }}
   {{- $oldCluster := dig "metadata" "annotations" "mcpp.cluster" "unnamed" $installed }}
   {{- $oldNames := dig "metadata" "annotations" "mcpp.read-as" "unnamed" $installed | splitList "," }}
+  {{- /* Pods are replaced in no order, and an old consumer commits the records that it drops. So it must learn a name first. */}}
+  {{- $isUnknownName := and .Values.agent.enabled (not (has $cluster $oldNames)) }}
   {{- $keep := printf "set kafka.readAs to %s" (toJson $oldNames) }}
+  {{- if $isUnknownName }}
+    {{- $keep = printf "first set only kafka.readAs to %s with `helm upgrade --wait`, and then change clusterName" (append $oldNames $cluster | toJson) }}
+  {{- end }}
   {{- if ne (first $names) (first $oldNames) }}
     {{- $effect := printf "deliver the records of %q again" $cluster }}
     {{- if ne $cluster $oldCluster }}
@@ -58,6 +63,8 @@ filter: {{ join " or " $conditions }}
     {{- end }}
   {{- else if not (has $oldCluster $names) }}
     {{- fail (printf "changing clusterName would skip the unread records of %q; %s" $oldCluster $keep) }}
+  {{- else if $isUnknownName }}
+    {{- printf "WARNING: until they are replaced, the running aggregators and monitor skip the records of %q. Those stay in the topic. To skip none in a change of name, %s." $cluster $keep }}
   {{- end }}
 {{- end }}
 {{- end }}
