@@ -1,6 +1,7 @@
 //! A real Podman whose event log is so small that it is halved every few events.
 
 use std::process::{Command, Stdio};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::harness::peers::KilledOnDrop;
 use crate::harness::services::{podman_at, unique};
@@ -36,17 +37,19 @@ fn a_full_event_log_repeats_no_exit_and_reports_no_loss() {
     // Half of the log is older than these containers, so their events survive the halving.
     fill_log();
     start("earlier").remove();
-    // The start of an event stream is known to the second.
-    std::thread::sleep(std::time::Duration::from_secs(1));
     let _stays = start("stays");
+
+    // Podman states the start of a stream to the second. Unless the machine is busy, this container starts within it.
+    let fraction = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().subsec_nanos();
+    std::thread::sleep(Duration::from_secs(1) - Duration::from_nanos(fraction.into()));
+    let goes = start("goes");
     let selection = format!("src.test={run}");
     let follow = mcpp(["logs", "--host", engine.host(), "--all", "--follow", "--label", &selection]).start();
     let wait_for_line =
         |name: &str| wait_until(name, || follow.stdout_so_far().contains(&format!("{name} is ready")));
     wait_for_line("stays");
-
-    let goes = start("goes");
     wait_for_line("goes");
+
     goes.remove();
     let before = log_size();
     fill_log();

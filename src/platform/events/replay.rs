@@ -22,15 +22,17 @@ pub(super) fn replays_events(podman_version: &str) -> bool {
 
 /// The latest events of one stream.
 pub(super) struct SeenEvents {
-    /// The start of the stream, by the engine's clock.
+    /// The start of the stream, by the engine's clock. At first it may be up to a second early.
     start: Option<Nanos>,
+    /// The time of the first event that was new.
+    first_new: Option<Nanos>,
     newer: HashSet<u64>,
     older: HashSet<u64>,
 }
 
 impl SeenEvents {
     pub(super) fn new(start: Option<Nanos>) -> SeenEvents {
-        SeenEvents { start, newer: HashSet::new(), older: HashSet::new() }
+        SeenEvents { start, first_new: None, newer: HashSet::new(), older: HashSet::new() }
     }
 
     /// Records an event, and returns whether the stream has had it, or has started after it.
@@ -38,10 +40,20 @@ impl SeenEvents {
         // A container can do the same thing twice within a second.
         let Some(time) = event.time.filter(|time| time % SECOND != 0) else { return false };
         // If the clock was set back, new events seem to precede the start too.
-        if self.start.is_some_and(|start| time < start && start <= now) {
+        let precedes_start = self.start.is_some_and(|start| time < start && start <= now);
+
+        if precedes_start || self.is_repeat(event, time) {
+            // The replay goes on with the events just before the real start, which the stream has never had.
+            self.start = self.start.max(self.first_new);
             return true;
         }
 
+        self.first_new.get_or_insert(time);
+        false
+    }
+
+    /// Remembers an event, and returns whether it was known.
+    fn is_repeat(&mut self, event: &ContainerEvent, time: Nanos) -> bool {
         if self.newer.len() >= REMEMBERED {
             self.older = std::mem::take(&mut self.newer);
         }
@@ -75,6 +87,30 @@ mod tests {
             let event = event(id, action, time);
             assert_eq!(seen.is_replayed(&event, 2 * SECOND), is_replayed, "{event:?}");
         }
+    }
+
+    #[test]
+    fn a_replay_includes_the_events_between_the_stated_and_the_real_start() {
+        let mut seen = SeenEvents::new(Some(100));
+        for (id, action, time, is_replayed) in [
+            ("goes", ContainerAction::Destroy, 300, false),
+            ("written late", ContainerAction::Start, 200, false),
+            ("old", ContainerAction::Start, 90, true),
+            ("goes", ContainerAction::Start, 150, true),
+            ("goes", ContainerAction::Destroy, 300, true),
+            ("written late", ContainerAction::Start, 200, true),
+            ("new", ContainerAction::Start, 400, false),
+        ] {
+            let event = event(id, action, time);
+            assert_eq!(seen.is_replayed(&event, SECOND), is_replayed, "{event:?}");
+        }
+    }
+
+    #[test]
+    fn an_old_event_that_is_written_late_hides_no_first_event() {
+        let mut seen = SeenEvents::new(Some(100));
+        assert!(seen.is_replayed(&event("old", ContainerAction::Die, 90), SECOND));
+        assert!(!seen.is_replayed(&event("new", ContainerAction::Start, 110), SECOND));
     }
 
     #[test]
