@@ -30,6 +30,7 @@ use super::{Map, Stage, StageKind};
 
 mod chosen_values;
 mod clean_fields;
+mod masked_keys;
 mod open_keys;
 
 use chosen_values::{BatchValues, ChosenValues, Replacement};
@@ -305,6 +306,7 @@ impl Redact {
                 let before = redactor.masked;
                 redactor.redact_row(batch, row, &mut cells[first..next]);
                 if redactor.masked > before {
+                    masked_keys::number_equal_keys(batch, row);
                     batch.update_envelope(row);
                 }
             }

@@ -158,7 +158,7 @@ fn add_scalars(value: Value<'_>, found: &mut Vec<SecretSpan>) {
 }
 
 /// A row's cells in the columns.
-fn column_cells(batch: &Batch, row: usize) -> Vec<(Field, Cell)> {
+pub(super) fn column_cells(batch: &Batch, row: usize) -> Vec<(Field, Cell)> {
     let cell_in = |(field, column): &(Field, Column)| {
         let Column::Sparse(cells) = column else { return None };
         Some((*field, cells[cells.binary_search_by_key(&(row as u32), |(row, _)| *row).ok()?].1))
@@ -270,6 +270,7 @@ impl<'a> Rewriter<'a> {
                 batch.set(row, field, new);
             }
         }
+        super::masked_keys::number_equal_keys(batch, row);
         batch.update_envelope(row);
     }
 

@@ -539,3 +539,45 @@ fn a_field_beside_the_line_is_masked_whatever_the_rows_before_it_had_in_its_plac
         assert_eq!(batch.cell_value(field.value), crate::event::Value::Escaped(expected.as_bytes()));
     }
 }
+
+#[test]
+fn keys_that_masking_makes_equal_are_numbered_within_their_object() {
+    let line = r#"{"id-1":1,"id-2":2,"a":[{"id-3":"}","o":{"id-4":{}},"id-5":""},{"id-6":6}],"****#2":7}"#;
+    let mut batch = json_batch(&[line]);
+    apply(&redact(json!({ "patterns": ["id-[0-9]"] })), &mut batch);
+
+    let nested = r#"[{"****#2":"}","o":{"****":{}},"****":""},{"****":6}]"#;
+    assert_eq!(show_own(&batch, 0), format!("****#3=1 ****=2 a={nested} ****#2=7"));
+}
+
+#[test]
+fn a_numbered_key_still_names_a_secret() {
+    let mut batch = json_batch(&[r#"{"ann_pin":"1234x","bob_pin":"5678y"}"#]);
+    apply(&redact(json!({ "patterns": ["ann|bob"] })), &mut batch);
+    apply(&redact(json!({ "names": ["pin"] })), &mut batch);
+    assert_eq!(show_own(&batch, 0), "***#2_pin=***** ***_pin=*****");
+}
+
+/// Objects and lists whose keys are addresses, and whose other values are `true`.
+fn keyed_by_addresses() -> impl Strategy<Value = serde_json::Value> {
+    Just(json!(true)).prop_recursive(4, 40, 5, |inner| {
+        prop_oneof![
+            prop::collection::vec(inner.clone(), 0..4).prop_map(serde_json::Value::from),
+            prop::collection::btree_map("[a-c]{2,3}@x\\.org", inner, 0..5).prop_map(|members| json!(members)),
+        ]
+    })
+}
+
+proptest! {
+    #[test]
+    fn another_parser_finds_every_value_beside_masked_keys(value in keyed_by_addresses(), is_chosen: bool) {
+        let line = json!({ "all": [value], "users": ["aa@x.org", "ab@x.org", "ba@x.org"] }).to_string();
+        let settings = if is_chosen { json!({ "fields": ["users"] }) } else { json!({ "email": true }) };
+        let mut batch = json_batch(&[&line]);
+        apply(&redact(settings), &mut batch);
+
+        let read = serde_json::from_str::<serde_json::Value>(&show(&batch, 0, "all")).unwrap().to_string();
+        prop_assert_eq!(read.matches("true").count(), line.matches("true").count(), "{}", read);
+        prop_assert!(!read.contains("\"aa@x.org"), "{}", read);
+    }
+}
