@@ -25,6 +25,7 @@ use crate::grammar::formats::LineTime;
 use crate::grammar::key_aliases::{AMBIGUOUS_RANK, KeyRole, role};
 use crate::grammar::level_scale::{LevelScale, level_word};
 use crate::lexer::client_entry::ClientEntry;
+use crate::lexer::json_repair;
 use crate::lexer::short_text::{BLOCK, is_utf8};
 use crate::lexer::timestamp::TimeReader;
 
@@ -101,7 +102,7 @@ impl JsonReader {
         dropped_levels: Levels,
     ) -> Option<JsonRecord> {
         self.read_strict(batch, row, span, dropped_levels).or_else(|| {
-            let repaired = crate::lexer::json_repair::repair(batch.text.stored(span))?;
+            let repaired = json_repair::repair(batch.text.stored(span))?;
             let span = batch.text.push(&repaired);
             self.read_strict(batch, row, span, dropped_levels)
         })
@@ -115,17 +116,26 @@ impl JsonReader {
         dropped_levels: Levels,
     ) -> Option<JsonRecord> {
         let text = batch.text.stored(span);
-        let padded = padded(&batch.text, span);
-        let known = self.plain_plan.scan(padded, text.len(), &mut self.members);
-        if known.is_none() {
-            self.scan_plain(padded, text.len())?;
+        let known = self.plain_plan.scan(padded(&batch.text, span), text.len(), &mut self.members);
+        if known.is_some() {
+            is_utf8(text).then_some(())?;
         }
-        is_utf8(text).then_some(())?;
-
         if known.is_some_and(|keys| !keys.has_dialect)
             && let Some(doc) = self.read_simple(batch, span, dropped_levels)
         {
             return Some(doc);
+        }
+
+        // This comes before the plan can learn such a key.
+        let text = batch.text.stored(span);
+        if let Some(respelt) = json_repair::respell_keys(text) {
+            let span = batch.text.push(&respelt);
+            return self.read_strict(batch, row, span, dropped_levels);
+        }
+
+        if known.is_none() {
+            self.scan_plain(padded(&batch.text, span), text.len())?;
+            is_utf8(text).then_some(())?;
         }
         Some(self.read_members(batch, row, span, Quoting::Plain, dropped_levels))
     }

@@ -272,6 +272,27 @@ fn document_without_message_is_its_own_message() {
 }
 
 #[test]
+fn a_key_has_its_role_however_it_is_escaped() {
+    let read = |line: &str| {
+        let (event, fields, logger) = parse_one(line);
+        (event.time, event.level, event.message, fields, logger)
+    };
+    for line in [
+        r#"{"@timestamp":"2026-05-04T15:00:01Z","level":"error","logger":"api","msg":"x","n":1}"#,
+        r#"{"log":{"level":"error","logger":"api"},"message":"x"}"#,
+        r#"{"level":{"name":"WARN"},"fields":{"message":"x","n":1}}"#,
+        r#"{"@t":"2026-05-04T15:00:01Z","@mt":"x"}"#,
+    ] {
+        for (end, _) in line.match_indices("\":") {
+            for at in line[..end].rfind('"').unwrap() + 1..end {
+                let escaped = format!("{}\\u{:04x}{}", &line[..at], line.as_bytes()[at], &line[at + 1..]);
+                assert_eq!(read(&escaped), read(line), "{escaped}");
+            }
+        }
+    }
+}
+
+#[test]
 fn ambiguous_keys_alone_have_no_role() {
     for line in
         [r#"{"T":21.5,"L":3,"M":"x"}"#, r#"{"text":"a","n":1}"#, r#"{"level":{"value":3},"event":"a"}"#]

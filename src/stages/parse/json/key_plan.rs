@@ -332,10 +332,11 @@ mod tests {
         assert!(is_known(&reader, r#"{"usual":2}"#));
     }
 
-    const KEYS: [&str; 24] = [
+    const KEYS: [&str; 25] = [
         "time",
         "ts",
         "level",
+        r"l\u0065vel",
         "severity",
         "msg",
         "message",
