@@ -17,6 +17,7 @@ use ring::hmac;
 
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, Cell, Field, FieldType, RecordField, Schema, Span, json};
+use crate::masking::json_layout::{self, JsonScalar, ScalarKind};
 use crate::masking::mask::{self, SecretSpan, UnescapedLayers, is_whole_word};
 use crate::masking::private_keys;
 use crate::masking::secret_names::{self, NameKind};
@@ -24,6 +25,7 @@ use crate::masking::secret_patterns::{CustomPattern, SecretPatterns};
 use crate::masking::secret_values::is_secret_value;
 use crate::skipping::Requirement;
 use crate::stages::fields::field_path::FieldPath;
+use crate::stages::fields::record_fields;
 use crate::stages::watch::StepList;
 
 use super::{Map, Stage, StageKind};
@@ -306,7 +308,10 @@ impl Redact {
                 let before = redactor.masked;
                 redactor.redact_row(batch, row, &mut cells[first..next]);
                 if redactor.masked > before {
-                    masked_keys::number_equal_keys(batch, row);
+                    // Otherwise this follows the chosen values, so that no number is taken for one.
+                    if !chosen.has_any(row) {
+                        masked_keys::number_equal_keys(batch, row);
+                    }
                     batch.update_envelope(row);
                 }
             }
@@ -573,7 +578,48 @@ impl Redactor<'_> {
             {
                 self.mask_copies_in(batch, span, &secrets, true);
             }
+            if let Cell::Json(span) = value
+                && !r.raw.contains(span)
+            {
+                self.mask_short_members(batch, span, &secrets);
+            }
         }
+
+        for at in record_fields::range(batch, row) {
+            let key = batch.pairs[at].key;
+            if !r.raw.contains(key) {
+                batch.pairs[at].key = self.key_without_copies(batch, key, &secrets);
+            }
+        }
+    }
+
+    /// Masks the strings of a JSON value that are a whole short secret.
+    fn mask_short_members(&mut self, batch: &mut Batch, json: Span, secrets: &[Vec<u8>]) {
+        let short = Vec::from_iter(secrets.iter().filter(|secret| secret.len() < mask::COPY_MIN).cloned());
+        if short.is_empty() {
+            return;
+        }
+
+        for JsonScalar { range, kind } in json_layout::scalars(batch.text.stored(json)) {
+            if kind == ScalarKind::Text {
+                self.mask_copies_in(batch, json.slice(range.start, range.end).escaped(true), &short, true);
+            }
+        }
+    }
+
+    /// Returns a masked copy of a key that has a secret. Other events may share the key itself.
+    fn key_without_copies(&mut self, batch: &mut Batch, key: Span, secrets: &[Vec<u8>]) -> Span {
+        let text = batch.text.stored(key);
+        self.found.clear();
+        mask::find_copies(text, key.is_escaped(), secrets, false, &mut self.layers, &mut self.found);
+        if self.found.is_empty() {
+            return key;
+        }
+
+        let text = text.to_vec();
+        let copy = batch.text.push(&text).escaped(key.is_escaped());
+        self.overwrite(batch, copy);
+        copy
     }
 
     fn mask_copies_in(&mut self, batch: &mut Batch, span: Span, secrets: &[Vec<u8>], whole: bool) {

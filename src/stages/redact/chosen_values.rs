@@ -82,6 +82,11 @@ impl ChosenValues {
 pub(super) struct BatchValues(Vec<Vec<ChosenValue>>);
 
 impl BatchValues {
+    /// Whether an event has any.
+    pub(super) fn has_any(&self, row: usize) -> bool {
+        self.0.get(row).is_some_and(|values| !values.is_empty())
+    }
+
     /// Whether a row has this value.
     pub(super) fn contains(&self, row: usize, text: &[u8]) -> bool {
         self.0.get(row).is_some_and(|values| EventValues { values, automaton: None }.contains(text))

@@ -558,6 +558,27 @@ fn a_numbered_key_still_names_a_secret() {
     assert_eq!(show_own(&batch, 0), "***#2_pin=***** ***_pin=*****");
 }
 
+#[test]
+fn keys_are_numbered_whatever_their_escapes_and_after_the_chosen_values() {
+    let mut batch = json_batch(&[r#"{"a/ aa@x.org":7,"a\/ bb@x.org":8,"uid":2}"#]);
+    apply(&redact(json!({ "email": true, "fields": ["uid"] })), &mut batch);
+    assert_eq!(show_own(&batch, 0), "a/ ********#2=7 a/ ********=8 uid=0");
+}
+
+#[test]
+fn fields_that_parse_has_copied_are_masked_like_those_in_the_line() {
+    let members =
+        r#""msg":"x","password":"Zq9xKK77","sess_Zq9xKK77":1,"name":"DB_PASSWORD","value":["Zq9y"]"#;
+    for last in [r#""k":1"#, r#""\u006b":1"#, r#""k":1,"n":NaN"#] {
+        let mut batch = batch(&[format!("{{{members},{last}}}")]);
+        apply(&stage("parse", json!("auto")).unwrap(), &mut batch);
+        apply(&redact(json!({})), &mut batch);
+
+        let expected = r#"password=******** sess_********=1 name=DB_PASSWORD value=["****"] k=1"#;
+        assert_eq!(show_own(&batch, 0), expected, "{last}");
+    }
+}
+
 /// Objects and lists whose keys are addresses, and whose other values are `true`.
 fn keyed_by_addresses() -> impl Strategy<Value = serde_json::Value> {
     Just(json!(true)).prop_recursive(4, 40, 5, |inner| {
