@@ -387,6 +387,15 @@ impl Batch {
         &self.columns
     }
 
+    /// A row's own cells in the columns, without the values that all rows share.
+    pub fn column_cells(&self, row: usize) -> Vec<(Field, Cell)> {
+        let cell_in = |(field, column): &(Field, Column)| {
+            let Column::Sparse(cells) = column else { return None };
+            Some((*field, cells[cells.binary_search_by_key(&(row as u32), |(row, _)| *row).ok()?].1))
+        };
+        self.columns.iter().filter_map(cell_in).collect()
+    }
+
     /// A cursor over a field's column, for reading rows in ascending order.
     pub fn cursor(&self, field: Field) -> Cursor<'_> {
         Cursor::new(self.column_of(field).map(|at| &self.columns[at].1))

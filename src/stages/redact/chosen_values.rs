@@ -13,7 +13,7 @@ use regex::bytes::Regex;
 use ring::hmac;
 
 use crate::event::key_path::KeyPath;
-use crate::event::{Batch, Cell, Column, Field, Span, Value};
+use crate::event::{Batch, Cell, Span, Value};
 use crate::masking::json_layout::{JsonLayout, JsonPlace, JsonScalar, ScalarKind};
 use crate::masking::mask::{self, COPY_MIN, SecretSpan, UnescapedLayers, is_whole_word};
 use crate::masking::secret_patterns::find_matches;
@@ -162,15 +162,6 @@ fn add_scalars(value: Value<'_>, found: &mut Vec<SecretSpan>) {
     }
 }
 
-/// A row's cells in the columns.
-pub(super) fn column_cells(batch: &Batch, row: usize) -> Vec<(Field, Cell)> {
-    let cell_in = |(field, column): &(Field, Column)| {
-        let Column::Sparse(cells) = column else { return None };
-        Some((*field, cells[cells.binary_search_by_key(&(row as u32), |(row, _)| *row).ok()?].1))
-    };
-    batch.columns().iter().filter_map(cell_in).collect()
-}
-
 impl<'a> Rewriter<'a> {
     fn new(chosen: &'a ChosenValues, batch: &Batch) -> Rewriter<'a> {
         Rewriter {
@@ -208,7 +199,7 @@ impl<'a> Rewriter<'a> {
 
         if !self.chosen.patterns.is_empty() {
             let own = batch.record_fields(r).iter().map(|pair| pair.value);
-            let others = column_cells(batch, row).into_iter().map(|(_, cell)| cell);
+            let others = batch.column_cells(row).into_iter().map(|(_, cell)| cell);
             for cell in [r.raw, r.message].map(Cell::Text).into_iter().chain(own).chain(others) {
                 match cell {
                     Cell::Text(span) | Cell::Json(span) => {
@@ -268,7 +259,7 @@ impl<'a> Rewriter<'a> {
             }
             batch.pairs[pair].value = self.rewrite_cell(batch, batch.pairs[pair].value, values);
         }
-        for (field, cell) in column_cells(batch, row) {
+        for (field, cell) in batch.column_cells(row) {
             // A built-in number keeps its type, and only happens to be equal.
             if field.known().is_none() || matches!(cell, Cell::Text(_) | Cell::Json(_)) {
                 let new = self.rewrite_cell(batch, cell, values);

@@ -4,7 +4,6 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::ops::Range;
 
-use super::chosen_values::column_cells;
 use crate::event::{Batch, Cell, RecordField, escape};
 use crate::masking::json_layout::{self, ScalarKind};
 use crate::stages::fields::record_fields;
@@ -52,7 +51,7 @@ pub(super) fn number_equal_keys(batch: &mut Batch, row: usize) {
         batch.pairs[at].value = number_in_cell(batch, value).unwrap_or(value);
     }
 
-    for (field, cell) in column_cells(batch, row) {
+    for (field, cell) in batch.column_cells(row) {
         if let Some(numbered) = number_in_cell(batch, cell) {
             batch.set(row, field, numbered);
         }
