@@ -260,8 +260,8 @@ impl Map for Redact {
 
         let mut values = chosen.find(batch);
         if self.mask_secrets(batch, &values) > 0 {
-            // A value may have had a secret inside.
-            values = chosen.find(batch);
+            // A value may have had a secret inside. The earlier values stay, because the name of a field may have had one too.
+            values = chosen.find(batch).with_earlier(values);
         }
         chosen.replace(batch, &values);
     }
@@ -593,7 +593,7 @@ impl Redactor<'_> {
         }
     }
 
-    /// Masks the strings of a JSON value that are a whole short secret.
+    /// Masks the strings and numbers of a JSON value that are a whole short secret.
     fn mask_short_members(&mut self, batch: &mut Batch, json: Span, secrets: &[Vec<u8>]) {
         let short = Vec::from_iter(secrets.iter().filter(|secret| secret.len() < mask::COPY_MIN).cloned());
         if short.is_empty() {
@@ -601,8 +601,16 @@ impl Redactor<'_> {
         }
 
         for JsonScalar { range, kind } in json_layout::scalars(batch.text.stored(json)) {
-            if kind == ScalarKind::Text {
-                self.mask_copies_in(batch, json.slice(range.start, range.end).escaped(true), &short, true);
+            let member = json.slice(range.start, range.end);
+            match kind {
+                ScalarKind::Key => {}
+                ScalarKind::Text => self.mask_copies_in(batch, member.escaped(true), &short, true),
+                ScalarKind::Number => {
+                    self.found.clear();
+                    mask::all_values(batch.text.stored(member), &mut self.found);
+                    self.found.retain(|number| short.contains(&number.plain));
+                    self.overwrite(batch, member);
+                }
             }
         }
     }

@@ -56,40 +56,54 @@ impl ChosenValues {
     /// The values of each row.
     pub(super) fn find(&self, batch: &Batch) -> BatchValues {
         let mut rewriter = Rewriter::new(self, batch);
-        BatchValues((0..batch.rows.len()).map(|row| rewriter.find_values(batch, row)).collect())
+        let rows = Vec::from_iter((0..batch.rows.len()).map(|row| rewriter.find_values(batch, row)));
+        BatchValues { count: rows.iter().map(|values| values.len() as u64).sum(), rows }
     }
 
     /// Replaces the values that were found in this batch.
-    pub(super) fn replace(&self, batch: &mut Batch, BatchValues(values): &BatchValues) {
+    pub(super) fn replace(&self, batch: &mut Batch, values: &BatchValues) {
         self.steps.observe(batch);
         for path in &self.fields {
             for field in path.bind(batch).columns.into_iter().chain([path.field]) {
                 batch.spread_column(field);
             }
         }
-        batch.counts.redacted += values.iter().map(|values| values.len() as u64).sum::<u64>();
+        batch.counts.redacted += values.count;
 
         let mut rewriter = Rewriter::new(self, batch);
-        rewriter.rewrite_rows(batch, values);
+        rewriter.rewrite_rows(batch, &values.rows);
         if !batch.inner_lines.is_empty() {
-            batch.with_inner_lines(|batch| rewriter.rewrite_rows(batch, values));
+            batch.with_inner_lines(|batch| rewriter.rewrite_rows(batch, &values.rows));
         }
     }
 }
 
 /// The chosen values of a batch, by row.
 #[derive(Default)]
-pub(super) struct BatchValues(Vec<Vec<ChosenValue>>);
+pub(super) struct BatchValues {
+    rows: Vec<Vec<ChosenValue>>,
+    /// The number that the last search has found. A value that masking has changed is in `rows` twice.
+    count: u64,
+}
 
 impl BatchValues {
+    /// Adds the values of an earlier search of the same batch.
+    pub(super) fn with_earlier(mut self, earlier: BatchValues) -> BatchValues {
+        for (values, earlier) in self.rows.iter_mut().zip(earlier.rows) {
+            values.extend(earlier);
+            sort_values(values);
+        }
+        self
+    }
+
     /// Whether an event has any.
     pub(super) fn has_any(&self, row: usize) -> bool {
-        self.0.get(row).is_some_and(|values| !values.is_empty())
+        self.rows.get(row).is_some_and(|values| !values.is_empty())
     }
 
     /// Whether a row has this value.
     pub(super) fn contains(&self, row: usize, text: &[u8]) -> bool {
-        self.0.get(row).is_some_and(|values| EventValues { values, automaton: None }.contains(text))
+        self.rows.get(row).is_some_and(|values| EventValues { values, automaton: None }.contains(text))
     }
 }
 
@@ -105,6 +119,12 @@ impl AsRef<[u8]> for ChosenValue {
     fn as_ref(&self) -> &[u8] {
         &self.text
     }
+}
+
+/// Sorts the values of one event, and keeps one of each text.
+fn sort_values(values: &mut Vec<ChosenValue>) {
+    values.sort_unstable();
+    values.dedup_by(|a, b| a.text == b.text);
 }
 
 /// The sorted values of one event.
@@ -217,8 +237,7 @@ impl<'a> Rewriter<'a> {
             );
         }
 
-        values.sort_unstable();
-        values.dedup_by(|a, b| a.text == b.text);
+        sort_values(&mut values);
         values
     }
 

@@ -566,15 +566,33 @@ fn keys_are_numbered_whatever_their_escapes_and_after_the_chosen_values() {
 }
 
 #[test]
+fn a_chosen_field_is_masked_although_its_name_has_a_secret() {
+    let mut batch = json_batch(&[r#"{"password":"postgres","postgres_user":"ann"}"#]);
+    apply(&redact(json!({ "fields": ["postgres_user"] })), &mut batch);
+    assert_eq!(show_own(&batch, 0), "password=******** ********_user=***");
+}
+
+#[test]
+fn keys_are_numbered_whatever_masking_leaves_of_a_chosen_value() {
+    for (user, masked) in [("ann", "***"), ("cc@x.org", "********"), ("<cc@x.org>", "<********>")] {
+        let mut batch = json_batch(&[&format!(r#"{{"user":"{user}","aa@x.org":1,"bb@x.org":2}}"#)]);
+        apply(&redact(json!({ "email": true, "fields": ["user"] })), &mut batch);
+
+        assert_eq!(show_own(&batch, 0), format!("user={masked} ********#2=1 ********=2"));
+        assert_eq!(batch.counts.redacted, 3, "{user}");
+    }
+}
+
+#[test]
 fn fields_that_parse_has_copied_are_masked_like_those_in_the_line() {
     let members =
-        r#""msg":"x","password":"Zq9xKK77","sess_Zq9xKK77":1,"name":"DB_PASSWORD","value":["Zq9y"]"#;
+        r#""msg":"x","password":"Zq9xKK77","sess_Zq9xKK77":1,"name":"DB_PASSWORD","value":["Zq9y",4711]"#;
     for last in [r#""k":1"#, r#""\u006b":1"#, r#""k":1,"n":NaN"#] {
         let mut batch = batch(&[format!("{{{members},{last}}}")]);
         apply(&stage("parse", json!("auto")).unwrap(), &mut batch);
         apply(&redact(json!({})), &mut batch);
 
-        let expected = r#"password=******** sess_********=1 name=DB_PASSWORD value=["****"] k=1"#;
+        let expected = r#"password=******** sess_********=1 name=DB_PASSWORD value=["****",0.00] k=1"#;
         assert_eq!(show_own(&batch, 0), expected, "{last}");
     }
 }
