@@ -16,14 +16,37 @@ pub(crate) mod secret_values;
 mod value_extent;
 mod value_shapes;
 
-use mask::UnescapedLayers;
+use mask::{SecretSpan, UnescapedLayers};
 use secret_patterns::SecretPatterns;
 
 /// Masks the secrets in a text that is not part of an event, with the default settings.
 pub fn mask_text(text: &str) -> String {
+    overwritten(text, find_secrets(text))
+}
+
+/// Masks a text from a log as `redact` does, which includes the copies of its secrets. In mcpp's own messages, a password
+/// such as `postgres` would hide the names that the reader needs.
+pub fn mask_log_text(text: &str) -> String {
+    let mut found = find_secrets(text);
+    if found.is_empty() {
+        return text.to_owned();
+    }
+
+    let mut secrets = Vec::new();
+    mask::merge(&mut found.clone(), &mut secrets);
+    mask::find_copies(text.as_bytes(), false, &secrets, false, &mut UnescapedLayers::default(), &mut found);
+    overwritten(text, found)
+}
+
+fn find_secrets(text: &str) -> Vec<SecretSpan> {
     static RULES: LazyLock<SecretPatterns> = LazyLock::new(|| SecretPatterns::new(false, Vec::new(), &[]));
-    let (mut bytes, mut found) = (text.as_bytes().to_vec(), Vec::new());
-    mask::search(&RULES, &bytes, false, &|_| false, &mut UnescapedLayers::default(), &mut found);
+    let mut found = Vec::new();
+    mask::search(&RULES, text.as_bytes(), false, &|_| false, &mut UnescapedLayers::default(), &mut found);
+    found
+}
+
+fn overwritten(text: &str, mut found: Vec<SecretSpan>) -> String {
+    let mut bytes = text.as_bytes().to_vec();
     for (range, how) in mask::merge(&mut found, &mut Vec::new()) {
         mask::overwrite(&mut bytes[range], how);
     }

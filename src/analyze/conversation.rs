@@ -7,7 +7,7 @@ use super::totals::{Server, Totals};
 use crate::activity::conversation::starts::Problem;
 use crate::activity::tool_lists::{KnownLists, estimated_tokens};
 use crate::event::DAY;
-use crate::masking::mask_text;
+use crate::masking::mask_log_text;
 use crate::sorting::SharedSort as _;
 
 /// Adds them to a report that has its redeploys.
@@ -33,12 +33,12 @@ fn add_problems(report: &mut Report, server: &Server) {
         |problem| StartProblem {
             server: server.name.clone(),
             kind: problem.kind,
-            cause: mask_text(&problem.seen.latest.1),
+            cause: mask_log_text(&problem.seen.latest.1),
             count: problem.seen.count,
             first: Timestamp(problem.first),
             last: Timestamp(problem.seen.latest.0),
             is_over: starts.is_over(problem),
-            stderr: Some(mask_text(&problem.stderr)).filter(|text| !text.is_empty()),
+            stderr: Some(mask_log_text(&problem.stderr)).filter(|text| !text.is_empty()),
         },
     ));
 }

@@ -15,7 +15,7 @@ use crate::activity::tool_lists::estimated_tokens;
 use crate::event::{DAY, HOUR, Level, Nanos};
 use crate::health::Thresholds;
 use crate::lexer::pattern;
-use crate::masking::mask_text;
+use crate::masking::mask_log_text;
 use crate::sorting::{IntoMap as _, SharedSort as _};
 use crate::text::human::clean;
 
@@ -42,7 +42,7 @@ pub fn to_report(mut totals: Totals, mut earlier: Option<(&str, Totals)>) -> Rep
     let (mut exits, mut crash_loops, changes) = lifecycle::findings(&mut totals);
     let causes =
         exits.iter_mut().map(|exit| &mut exit.cause).chain(crash_loops.iter_mut().map(|run| &mut run.cause));
-    causes.flatten().for_each(|cause| *cause = mask_text(cause));
+    causes.flatten().for_each(|cause| *cause = mask_log_text(cause));
     let patterns = patterns([&totals].into_iter().chain(earlier.as_ref().map(|(_, earlier)| earlier)));
     let groups = error_groups(&totals, &patterns);
     let compare = earlier.as_ref().map(|(against, earlier)| {
@@ -174,7 +174,7 @@ fn tool_rows(totals: &Totals) -> Vec<ToolRow> {
             p95_ms: durations.percentile(95.0).map(milliseconds),
             p99_ms: durations.percentile(99.0).map(milliseconds),
             max_ms: durations.max().map(milliseconds),
-            last_error: tool.last_error.as_ref().map(|(_, reason)| mask_text(reason)),
+            last_error: tool.last_error.as_ref().map(|(_, reason)| mask_log_text(reason)),
             series: tool.series.buckets().iter().map(bucket).collect(),
         }
     };
@@ -228,11 +228,13 @@ fn error_groups<'a>(totals: &'a Totals, patterns: &Patterns<'_>) -> Groups<'a> {
         let group = ErrorGroup {
             server: server.to_owned(),
             tool: tool_name(&key.tool),
-            pattern: mask_text(&key.mask),
+            pattern: mask_log_text(&key.mask),
             count: kinds.iter().map(|kind| kind.count).sum(),
             first: span.ends().map(|(first, _)| Timestamp(first)),
             last: span.ends().map(|(_, last)| Timestamp(last)),
-            example: example.map(|(_, text)| mask_text(&clean(text.as_bytes(), false))).unwrap_or_default(),
+            example: example
+                .map(|(_, text)| mask_log_text(&clean(text.as_bytes(), false)))
+                .unwrap_or_default(),
             frame: key.frame.clone(),
             series: series.into_iter().collect(),
         };

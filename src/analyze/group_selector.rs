@@ -6,7 +6,7 @@ use super::totals::FOLDED;
 use crate::activity::conversation::is_relay_logger;
 use crate::event::{Event, Field, Level, Value};
 use crate::lexer::pattern;
-use crate::masking::mask_text;
+use crate::masking::mask_log_text;
 use crate::text::template::write_value;
 
 /// The key of an [`ErrorGroup`](super::report::ErrorGroup) within its server.
@@ -41,7 +41,7 @@ impl GroupSelector {
             ErrorText::from_event(event, is_relay_logger(batch.value(index, Field::LOGGER)), &mut Vec::new());
         let has_pattern = || {
             pattern::covers(&self.pattern, &text.mask)
-                || self.pattern.contains("**") && pattern::covers(&self.pattern, &mask_text(&text.mask))
+                || self.pattern.contains("**") && pattern::covers(&self.pattern, &mask_log_text(&text.mask))
         };
         self.pattern == FOLDED || text.frame == self.frame && has_pattern()
     }

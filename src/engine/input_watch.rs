@@ -13,7 +13,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::event::{Batch, Identity, NO_TIME, Row};
 use crate::input::decode::UnwrappedPrefix;
-use crate::masking::mask_text;
+use crate::masking::mask_log_text;
 use crate::stages::watch::StepWatch;
 use crate::telemetry::Progress;
 use crate::text::human::blank_controls;
@@ -214,9 +214,9 @@ fn is_header(text: &[u8]) -> bool {
 /// The start of the first line, without secrets. An indented document's is only a brace, so the next lines follow it.
 fn quote(text: &[u8]) -> String {
     let text = UnwrappedPrefix::strip(text).trim_ascii_start();
-    let text = mask_text(&clean(&text[..text.len().min(4096)], true));
+    let text = mask_log_text(&clean(&text[..text.len().min(4096)], true));
     let lines = if text.lines().next().is_some_and(|first| first.trim().len() == 1) { 5 } else { 1 };
-    mask_text(&Vec::from_iter(text.lines().take(lines).map(str::trim)).join(" "))
+    mask_log_text(&Vec::from_iter(text.lines().take(lines).map(str::trim)).join(" "))
         .chars()
         .take(QUOTED_LEN)
         .collect()

@@ -28,7 +28,7 @@ use crate::event::tool_calls::{
 };
 use crate::event::{ErrorClass, Nanos, unix_now};
 use crate::lexer::escape::escape_into;
-use crate::masking::mask_text;
+use crate::masking::mask_log_text;
 use crate::platform::mcp::answer_check::Verdict;
 use crate::text::human::clean;
 
@@ -180,7 +180,7 @@ impl CallLog {
     }
 
     fn report_exit(&mut self, exit: ServerExit<'_>, is_problem: bool) {
-        let stderr = mask_text(&clean(exit.stderr, true));
+        let stderr = mask_log_text(&clean(exit.stderr, true));
         let stderr = stderr.trim_end();
         let mut line = if is_problem {
             self.notice("error", &describe_exit(Some(exit.code), stderr))

@@ -31,7 +31,7 @@ use crate::activity::tool_lists::{ToolChange, ToolList};
 use crate::event::ErrorClass;
 use crate::event::error_class::{ELICITATION_REQUIRED, INVALID_PARAMS};
 use crate::event::tool_calls::{NAME_MAX, STATELESS_REVISION};
-use crate::masking::mask_text;
+use crate::masking::mask_log_text;
 use crate::platform::mcp::answer_check::{Delivery, Verdict};
 pub use access::AccessRequest;
 use handshake::Opening;
@@ -945,7 +945,7 @@ pub fn masked(text: &[u8]) -> Box<str> {
     if text.is_empty() {
         return Box::default();
     }
-    truncated(mask_text(&String::from_utf8_lossy(text)).as_bytes(), MAX_TEXT)
+    truncated(mask_log_text(&String::from_utf8_lossy(text)).as_bytes(), MAX_TEXT)
 }
 
 /// The trace id of a W3C `traceparent`: `VERSION-TRACE-PARENT-FLAGS`.

@@ -142,6 +142,16 @@ fn export_that_lacks_records_says_so() {
 }
 
 #[test]
+fn a_quoted_line_has_no_copy_of_its_secret() {
+    analyze("login password=Zq9xKK77 failed for Zq9xKK77\n", &[])
+        .assert_stderr_contains("starts with: login password=******** failed for ********");
+
+    let line = "2026-03-10 02:00:00 ERROR login password=Zq9xKK77 failed for Zq9xKK77\n";
+    let report = analyze(line, &[]).json_document().to_string();
+    assert!(report.contains("failed for ********") && !report.contains("Zq9xKK77"), "{report}");
+}
+
+#[test]
 fn unknown_format_is_named_with_its_first_line() {
     let output = analyze("when;what;password=hunter2\nx;y;z\n", &[])
         .assert_stderr_contains("starts with: when;what;password=***");

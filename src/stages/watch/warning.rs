@@ -5,7 +5,7 @@ use super::probe::{NameUse, Need, Probe};
 use super::step::{ENOUGH_MISSES, Sightings, Step, StepState};
 use crate::config::suggest::near_miss;
 use crate::event::field::{FILE, KNOWN};
-use crate::masking::mask_text;
+use crate::masking::mask_log_text;
 use crate::masking::secret_names::mentions_secret;
 use crate::stages::fields::field_path::FieldPath;
 
@@ -105,7 +105,7 @@ impl Wording {
         let Some((field, value)) = &sightings.example else { return String::new() };
         let name = field.name();
         let is_secret = mentions_secret(name);
-        let masked = mask_text(value);
+        let masked = mask_log_text(value);
         let shown = masked.chars().take(EXAMPLE_LEN);
         if !self.hides_values && !is_secret {
             return format!(", as where `{name}` is `{}`", String::from_iter(shown));
