@@ -57,7 +57,7 @@ class Chart(ClusterCase):
     def test_the_chart_is_installed_and_upgraded_to_kafka(self) -> None:
         self.in_cluster(self.install_and_upgrade)
 
-    def helm(self, chart: Path = CHART, **values: Any) -> None:
+    def values_file(self, **values: Any) -> Path:
         name, tag = self.image("mcpp").split(":")
         values = {
             "image": {"repository": name, "tag": tag},
@@ -65,7 +65,10 @@ class Chart(ClusterCase):
             "monitor": {"storage": "", "alerts": {"notifications": {"webhook": self.pager.url}}},
             **values,
         }
-        upgrade("--values", self.write("values.json", json.dumps(values)), chart=chart)
+        return self.write("values.json", json.dumps(values))
+
+    def helm(self, chart: Path = CHART, **values: Any) -> None:
+        upgrade("--values", self.values_file(**values), chart=chart)
 
     def start_sinks(self) -> None:
         self.logs = self.enterContext(Sink())
@@ -222,9 +225,10 @@ class Chart(ClusterCase):
         self.assertEqual(volumes(), installed)
         self.assertEqual(scrape(pod_address("aggregator", 9598), "mcp_tool_calls_total"), 7)
 
-        notes = upgrade("--dry-run=server", "--reuse-values", "--set=clusterName=east,kafka.readAs={unnamed}")
-        self.assertRegex(notes, 'WARNING: .* skip the records of "east"')
+        for names in ("unnamed", "unnamed,east", "east"):
+            self.assertIn('would skip the records of "east"', self.refusal(f"clusterName=east,kafka.readAs={{{names}}}"))
         self.assertNotIn("WARNING", change("kafka.readAs={unnamed,east}"))
+        self.assertIn('unread records of "unnamed"', self.refusal("clusterName=east,kafka.readAs={east}"))
         self.assertNotIn("WARNING", change("clusterName=east,monitor.storage=1Gi"))
         until("the cluster's name", lambda: self.logs.events[-1].get("cluster") == "east")
         self.assert_each_line_arrives_once()
@@ -249,6 +253,33 @@ class Chart(ClusterCase):
 
         notes = upgrade("--dry-run=server", "--reuse-values", "--set=kafka.readAs={east}")
         self.assertRegex(notes, 'WARNING: .* deliver the records of "east" again')
+
+    def test_rendered_agents_wait_until_every_consumer_reads_their_name(self) -> None:
+        self.in_cluster(self.name_rendered_chart)
+
+    def name_rendered_chart(self) -> None:
+        """Applies both values at once, and the agents first, as a tool may that sees no installed release."""
+        self.start_sinks()
+        counter = shell('while :; do n=$((n + 1)); echo $n >>/count; echo "line $n"; sleep 0.5; done')
+        apply(*map(namespace, ("mcpp", "prod")), workload("prod/counter", counter))
+        kafka = {"brokers": [self.start_kafka("mcp-logs", 3)]}
+        values = self.values_file(kafka=kafka, aggregator={"replicas": 1})
+
+        def apply_rendered(*flags: str) -> None:
+            objects = run("helm", "template", "--namespace", "mcpp", "mcpp", CHART, "--values", values, *flags)
+            run("kubectl", "apply", "--filename", "-", stdin=objects)
+
+        apply_rendered()
+        await_ready("prod/counter")
+        self.assert_each_line_arrives_once()
+
+        named = "--set=clusterName=east,kafka.readAs={unnamed,east}"
+        for file in ("agent", "aggregator"):
+            apply_rendered(named, f"--show-only=templates/{file}.yaml")
+            until("the waiting agent", lambda: "anti-affinity" in kubectl("--namespace", "mcpp", "get", "pods", "--output=jsonpath={..message}"))
+        apply_rendered(named)
+        until("the cluster's name", lambda: self.logs.events[-1].get("cluster") == "east")
+        self.assert_each_line_arrives_once()
 
     def test_the_chart_runs_with_only_ipv6(self) -> None:
         with mock.patch.dict(os.environ, CLUSTER_FAMILY="ipv6"):

@@ -14,16 +14,34 @@ from harness import MCPP, ROOT, Case, Sink, free_port, run, scrape, until
 CHART = ROOT / "packaging/helm/mcpp"
 # The chart of commit 31ece3fb.
 RELEASED_CHART = ROOT / "fixtures/released-chart"
-# .ci/run installs Helm here too.
 HELM_PREFIX = ROOT / "target/kubernetes-helm-4.2.0"
 KAFKA = {"brokers": ["127.0.0.1:9092"]}
 WORKLOADS = {"agent": "DaemonSet", "aggregator": "StatefulSet", "monitor": "StatefulSet"}
+REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
 # Helm is the YAML parser, because Python's standard library has none.
 TO_JSON = """
 {{- $all := list }}
 {{- range splitList "\\n---\\n" .Values.text }}{{ $all = fromYaml . | append $all }}{{ end }}
 {{- dict "documents" (compact $all) | toJson }}
 """
+
+
+def released(*words: str) -> str:
+    """Runs a git command, in which RELEASE stands for the last release."""
+    commit = (ROOT / "tests/compare/releases.txt").read_text().splitlines()[-1].split()[0]
+    return run("git", "-C", ROOT, *(word.replace("RELEASE", commit) for word in words))
+
+
+def holds_back(agent: Any, other: Any) -> bool:
+    """Whether an agent's pod template has an anti-affinity that selects the other one."""
+    labels = other["metadata"]["labels"]
+    for term in agent["spec"]["affinity"].get("podAntiAffinity", {}).get(REQUIRED, []):
+        selector = term["labelSelector"]
+        # `DoesNotExist` has no values, and matches a missing label.
+        results = [labels.get(one["key"]) in one.get("values", [None]) for one in selector["matchExpressions"]]
+        if all(results) and selector["matchLabels"].items() <= labels.items():
+            return True
+    return False
 
 
 def pod(objects: dict[str, Any], part: str) -> Any:
@@ -58,9 +76,10 @@ class ChartTemplates(Case):
     def pipeline(self, objects: dict[str, Any], part: str) -> Any:
         return self.documents(objects[f"ConfigMap/one-{part}"]["data"]["pipeline.yaml"])[0]
 
-    def warnings(self, **values: Any) -> list[str]:
-        lines = self.install(**values)["info"]["notes"].splitlines()
-        return [line.removeprefix("WARNING: unknown value ") for line in lines if line.startswith("WARNING")]
+    def refused(self, chart: Path = CHART, /, **values: Any) -> list[str]:
+        with self.assertRaisesRegex(AssertionError, "unknown values:") as caught:
+            self.helm("template", chart, "--values", self.write("values.json", json.dumps(values)))
+        return re.findall(r"^  (.*)", str(caught.exception), re.MULTILINE)
 
     def test_released_defaults_render_the_same_objects(self) -> None:
         """`--reuse-values` renders with the installed chart's defaults."""
@@ -127,24 +146,85 @@ class ChartTemplates(Case):
         volumes = pod(self.render(agent={"dataVolume": {"emptyDir": {}}}), "agent")["spec"]["volumes"]
         self.assertEqual([one for one in volumes if one["name"] == "data"], [{"name": "data", "emptyDir": {}}])
 
-    def test_unknown_values_are_warnings(self) -> None:
+    def test_unknown_values_are_refused(self) -> None:
         agent: dict[str, Any] = {"serviceAccount": {"anotations": {}}, "resources": {"limit": {}}}
+        monitor = {"storage": {"size": "5Gi"}}
         self.assertEqual(
-            self.warnings(agent=agent, clustername="east", kafka={"broker": []}, imagePullSecrets=[], zzz={"a": 1}),
+            self.refused(agent=agent, monitor=monitor, clustername="east", kafka={"broker": []}, imagePullSecrets=[], zzz={"a": 1}),
             [
                 "agent.resources.limit; did you mean agent.resources.limits?",
                 "agent.serviceAccount.anotations; did you mean agent.serviceAccount.annotations?",
                 "clustername; did you mean clusterName?",
                 "imagePullSecrets; did you mean image.pullSecrets?",
                 "kafka.broker; did you mean kafka.brokers?",
+                "monitor.storage.size; monitor.storage is not a map",
                 "zzz",
             ],
         )
 
-    def test_defaults_and_free_form_maps_are_known(self) -> None:
-        free = {"any": "key"}
-        values = {"global": free, "sinks": free, "select": {"labels": free}, "monitor": {"alerts": free, "podLabels": free}}
-        self.assertEqual(self.warnings(**values), [])
+    def test_a_made_up_key_is_refused_unless_its_map_is_free_form(self) -> None:
+        """In values.yaml, a free-form map is empty, or has the keys of Kubernetes."""
+        refused = []
+
+        def with_key(value: Any, path: str) -> Any:
+            if value == {} or path.endswith(("nodeSelector.", "requests.", "limits.")):
+                return {"madeUp": "1"}
+            refused.append(f"{path}madeUp")
+            members = value if isinstance(value, dict) else {}
+            return {key: with_key(inner, f"{path}{key}.") for key, inner in members.items()} | {"madeUp": "1"}
+
+        (defaults,) = self.documents((CHART / "values.yaml").read_text())
+        del defaults["env"]
+        found = self.refused(**with_key(defaults, ""))
+        self.assertCountEqual([line.partition(";")[0] for line in found], refused)
+
+    def test_null_removes_an_unknown_value(self) -> None:
+        self.assertEqual(self.render(zzz=None, kafka={"broker": None}), self.render())
+
+    def test_a_parent_chart_sets_global_and_enabled(self) -> None:
+        parent = self.dir / "parent"
+        dependency = "{name: mcpp, version: '*', condition: mcpp.enabled}"
+        self.write("parent/Chart.yaml", f"{{apiVersion: v2, name: parent, version: 1.0.0, dependencies: [{dependency}]}}")
+        shutil.copytree(CHART, parent / "charts/mcpp")
+        own = {"enabled": True, "image": {"repository": "mcpp"}}
+        values: dict[str, Any] = {"global": {"any": {"key": 1}}, "other": 1}
+
+        self.assertEqual(self.render(parent, mcpp=own, **values), self.render())
+        self.assertEqual(self.refused(parent, mcpp=own | {"zzz": 1}, **values), ["zzz"])
+
+    def test_the_values_of_the_last_releases_manual_are_accepted(self) -> None:
+        pages = released("grep", "-l", "helm upgrade", "RELEASE", "--", "README.md", "docs").split()
+        manual = released("show", *pages)
+        files = re.findall(r"^```yaml\n(image:.*?)^```", manual, re.MULTILINE | re.DOTALL)
+        settings = re.findall(r"helm upgrade .*--set '?([^'\s]+)", manual)
+        self.assertTrue(files and settings)
+
+        for text in [*files, released("show", "RELEASE:packaging/helm/mcpp/values.yaml")]:
+            flags = ("--values", self.write("example.yaml", text), "--set=image.repository=mcpp")
+            self.helm("template", CHART, *flags)
+            self.helm("template", CHART, *flags, "--set=kafka.brokers={a:9092}", *(f"--set={one}" for one in settings))
+
+    def test_agents_wait_for_the_consumers_that_would_skip_their_records(self) -> None:
+        both = KAFKA | {"readAs": ["unnamed", "east"]}
+        named = self.render(kafka=both, clusterName="east")
+        agent = pod(named, "agent")
+        installed = [
+            (self.render(RELEASED_CHART, kafka=KAFKA), True),
+            (self.render(kafka=KAFKA), True),
+            (self.render(kafka=KAFKA | {"readAs": ["unnamed", "east2"]}), True),
+            (self.render(kafka=both), False),
+            (self.render(kafka=KAFKA, clusterName="east"), False),
+            (named, False),
+        ]
+        for objects, skips_east in installed:
+            self.assertEqual([holds_back(agent, pod(objects, part)) for part in WORKLOADS], [False, skips_east, skips_east])
+
+        for values in ({"kafka": both}, {"kafka": KAFKA, "clusterName": "east"}):
+            self.assertNotIn("podAntiAffinity", pod(self.render(**values), "agent")["spec"]["affinity"])
+
+        own = {"podAntiAffinity": {REQUIRED: [{"topologyKey": "own"}]}}
+        merged = pod(self.render(kafka=both, clusterName="east", agent={"affinity": own}), "agent")["spec"]["affinity"]
+        self.assertEqual([term["topologyKey"] for term in merged["podAntiAffinity"][REQUIRED]], ["own", "kubernetes.io/os"])
 
     def test_pod_values_reach_each_part(self) -> None:
         def additions(name: str) -> dict[str, Any]:
@@ -165,7 +245,6 @@ class ChartTemplates(Case):
             "extraContainers": [{"name": "second"}],
         }
         values = additions("all") | {part: additions(part) | own for part in WORKLOADS} | {"kafka": KAFKA, "secret": "keys"}
-        self.assertEqual(self.warnings(**values), [])
         objects = self.render(**values)
         self.assertNotIn("PriorityClass/logs-one-agent", objects)
         for part in WORKLOADS:

@@ -1,4 +1,4 @@
-# docs/reference/kubernetes.md describes the parts. The notes of `helm install` and `helm upgrade` warn about unknown values.
+# docs/reference/kubernetes.md describes the parts. The chart refuses a value that this file lacks.
 image:
   repository: ""          # required: the image of packaging/Dockerfile, in your registry
   tag: ""                 # default: the chart's appVersion
@@ -41,10 +41,9 @@ kafka:
   settings: {}            # `tls`, `sasl` and `librdkafka`
   # The clusters whose records this release reads besides its own; `unnamed` means those without a `clusterName`. The first
   # entry, or else `clusterName`, names the consumer groups: NAMESPACE-RELEASE-PART.CLUSTER, or for `unnamed` NAMESPACE-RELEASE-PART.
-  # When an installed release gets the name `east`, `helm upgrade` stops until you choose. `helm template` and Argo CD cannot check.
-  #   [unnamed, east]  keeps the groups and their offsets. Leave it set, and in only one cluster of a Kafka. Roll it out before you
-  #                    set `clusterName`, because a consumer that is not yet replaced skips the records of a name that it does not know.
-  #   [east]           starts new groups. They skip the unread records from before the upgrade, and repeat none.
+  # To name an installed release `east`, set [unnamed, east] in one upgrade, and `clusterName` in the next. That keeps the groups and
+  # their offsets, which only one cluster of a Kafka may do. In another cluster, set [east] in a third upgrade, once the records
+  # without a name are read. It starts new groups, which deliver the records of `east` again.
   readAs: []
 
 # For the pods of all parts, in the syntax of Kubernetes. `agent`, `aggregator` and `monitor` take the same six keys, which add to these.

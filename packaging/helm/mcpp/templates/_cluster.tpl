@@ -31,7 +31,7 @@ Consumers select records by the field `mcpp_cluster`, because a log line may hav
 filter: {{ join " or " $conditions }}
 {{- end }}
 
-{{/* Stops an upgrade that would abandon offsets or unread records. If the values ask for that, it returns a warning. */}}
+{{/* Stops an upgrade that would abandon offsets or unread records. If only `kafka.readAs` asks for other groups, it returns a warning. */}}
 {{- define "mcpp.checkOffsets" -}}
 {{- $installed := dict }}
 {{- range $part := list "aggregator" "monitor" }}
@@ -45,27 +45,52 @@ filter: {{ join " or " $conditions }}
   {{- $names := include "mcpp.readAs" . | splitList "," }}
   {{- $oldCluster := dig "metadata" "annotations" "mcpp.cluster" "unnamed" $installed }}
   {{- $oldNames := dig "metadata" "annotations" "mcpp.read-as" "unnamed" $installed | splitList "," }}
-  {{- /* Pods are replaced in no order, and an old consumer commits the records that it drops. So it must learn a name first. */}}
-  {{- $isUnknownName := and .Values.agent.enabled (not (has $cluster $oldNames)) }}
-  {{- $keep := printf "set kafka.readAs to %s" (toJson $oldNames) }}
-  {{- if $isUnknownName }}
-    {{- $keep = printf "first set only kafka.readAs to %s with `helm upgrade --wait`, and then change clusterName" (append $oldNames $cluster | toJson) }}
-  {{- end }}
-  {{- if ne (first $names) (first $oldNames) }}
-    {{- $effect := printf "deliver the records of %q again" $cluster }}
-    {{- if ne $cluster $oldCluster }}
-      {{- $effect = printf "skip the unread records of %q%s" $oldCluster (has $cluster $oldNames | ternary (print " and " $effect) "") }}
+  {{- $hasOtherGroups := ne (first $names) (first $oldNames) }}
+  {{- if ne $cluster $oldCluster }}
+    {{- /* Pods are replaced in no order, and an old consumer commits the records that it drops. So it must learn a name first. */}}
+    {{- if and .Values.agent.enabled (not (has $cluster $oldNames)) }}
+      {{- fail (printf "the running aggregators and monitor would skip the records of %q; first set only kafka.readAs to %s with `helm upgrade --wait`, and then change clusterName" $cluster (append $oldNames $cluster | toJson)) }}
+    {{- else if or $hasOtherGroups (not (has $oldCluster $names)) }}
+      {{- fail (printf "changing clusterName would skip the unread records of %q; set kafka.readAs to %s" $oldCluster (toJson $oldNames)) }}
     {{- end }}
-    {{- if and .Values.kafka.readAs (eq (len $names) 1) }}
-      {{- printf "WARNING: the consumer groups have changed. Unless you have copied the offsets, they start at the oldest record. They may %s." $effect }}
-    {{- else }}
-      {{- fail (printf "clusterName and kafka.readAs change the consumer groups from those of %q to those of %q; choose one:\n  to keep the groups and their offsets, in only one cluster of this Kafka, %s\n  to start other groups, which %s, set kafka.readAs to [%q]" (first $oldNames) (first $names) $keep $effect $cluster) }}
-    {{- end }}
-  {{- else if not (has $oldCluster $names) }}
-    {{- fail (printf "changing clusterName would skip the unread records of %q; %s" $oldCluster $keep) }}
-  {{- else if $isUnknownName }}
-    {{- printf "WARNING: until they are replaced, the running aggregators and monitor skip the records of %q. Those stay in the topic. To skip none in a change of name, %s." $cluster $keep }}
+  {{- else if and $hasOtherGroups .Values.kafka.readAs (eq (len $names) 1) }}
+    {{- printf "WARNING: the consumer groups have changed. Unless you have copied the offsets, they start at the oldest record. They may deliver the records of %q again." $cluster }}
+  {{- else if $hasOtherGroups }}
+    {{- fail (printf "kafka.readAs changes the consumer groups from those of %q to those of %q; choose one:\n  to keep the groups and their offsets, in only one cluster of this Kafka, set kafka.readAs to %s\n  to start other groups, which deliver the records of %q again, set kafka.readAs to [%q]" (first $oldNames) (first $names) (toJson $oldNames) $cluster $cluster) }}
   {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The label of a pod that reads the records of this name, which may itself be too long for a label. */}}
+{{- define "mcpp.readsLabel" -}}
+mcpp.reads-{{ sha256sum . | trunc 16 }}
+{{- end }}
+
+{{/* The labels of an aggregator or the monitor, as JSON. */}}
+{{- define "mcpp.consumerLabels" -}}
+{{- $labels := dict }}
+{{- if .Values.kafka.brokers }}
+  {{- range include "mcpp.readAs" . | splitList "," }}{{ $_ := set $labels (include "mcpp.readsLabel" .) "true" }}{{ end }}
+{{- end }}
+{{- toJson $labels }}
+{{- end }}
+
+{{/*
+The agents' term of pod anti-affinity, as JSON: none starts while a consumer of the release would skip its records.
+
+`helm template` and Argo CD cannot tell a first installation from an upgrade, so the scheduler enforces the order for them.
+Consumers always read the name of their groups, so only another name needs the term.
+*/}}
+{{- define "mcpp.awaitConsumers" -}}
+{{- $cluster := include "mcpp.cluster" . }}
+{{- if and .Values.kafka.brokers (ne $cluster (include "mcpp.readAs" . | splitList "," | first)) }}
+  {{- $selector := dict
+    "matchLabels" (dict "app.kubernetes.io/name" "mcpp" "app.kubernetes.io/instance" .Release.Name)
+    "matchExpressions" (list
+      (dict "key" "app.kubernetes.io/component" "operator" "In" "values" (list "aggregator" "monitor"))
+      (dict "key" (include "mcpp.readsLabel" $cluster) "operator" "DoesNotExist")) }}
+  {{- /* All nodes that can run mcpp have the same value, so a consumer on any node counts. */}}
+  {{- dict "labelSelector" $selector "topologyKey" "kubernetes.io/os" | toJson }}
 {{- end }}
 {{- end }}
 

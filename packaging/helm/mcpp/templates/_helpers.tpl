@@ -163,9 +163,10 @@ subjects: [ { kind: ServiceAccount, name: {{ include "mcpp.serviceAccountName" $
 {{- $isAgent := eq .part "agent" }}
 {{- $scrape := dict "prometheus.io/scrape" "true" "prometheus.io/port" (.counts | ternary "9598" "9600") }}
 {{- /* A changed pipeline replaces the pods. */}}
-{{- $checksum := dict "checksum/pipeline" (include (print "mcpp.pipeline." .part) .root | sha256sum) -}}
+{{- $checksum := dict "checksum/pipeline" (include (print "mcpp.pipeline." .part) .root | sha256sum) }}
+{{- $reads := $isAgent | ternary dict (include "mcpp.consumerLabels" .root | fromJson) -}}
 metadata:
-  labels: {{ include "mcpp.mergeStrings" (list $values.podLabels $own.podLabels (include "mcpp.selector" . | fromYaml)) }}
+  labels: {{ include "mcpp.mergeStrings" (list $values.podLabels $own.podLabels $reads (include "mcpp.selector" . | fromYaml)) }}
   annotations: {{ include "mcpp.mergeStrings" (list $scrape $values.podAnnotations $own.podAnnotations $checksum) }}
 spec:
   {{- if eq .part "aggregator" }}
@@ -178,17 +179,9 @@ spec:
   {{- else if and $isAgent $own.priority }}
   priorityClassName: {{ include "mcpp.qualifiedName" . }}
   {{- end }}
-  {{- if and $isAgent (not $own.affinity) }}
-  # Virtual nodes have no log files, and a pod that waits for one would hold up each update.
-  affinity:
-    nodeAffinity:
-      requiredDuringSchedulingIgnoredDuringExecution:
-        nodeSelectorTerms:
-          - matchExpressions:
-              - { key: eks.amazonaws.com/compute-type, operator: NotIn, values: [fargate] }
-              - { key: type, operator: NotIn, values: [virtual-kubelet] }
-  {{- end }}
-  {{- range $key, $value := pick $own "affinity" "topologySpreadConstraints" "initContainers" "dnsConfig" "hostAliases" }}
+  {{- $optional := pick $own "affinity" "topologySpreadConstraints" "initContainers" "dnsConfig" "hostAliases" }}
+  {{- if $isAgent }}{{ $_ := include "mcpp.agentAffinity" .root | fromJson | set $optional "affinity" }}{{ end }}
+  {{- range $key, $value := $optional }}
   {{- if $value }}
   {{ $key }}: {{ toJson $value }}
   {{- end }}

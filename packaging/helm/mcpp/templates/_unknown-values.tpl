@@ -1,4 +1,4 @@
-{{/* The keys of each map of values.yaml, which templates cannot read. Other maps are free-form. A parent chart sets `global` and `enabled`. */}}
+{{/* The keys of each map of values.yaml, which templates cannot read. A parent chart sets `global` and `enabled`. */}}
 {{- define "mcpp.knownValues" -}}
 {{- $shared := "env, envFrom, extraVolumes, extraVolumeMounts, podAnnotations, podLabels" }}
 {{- $pod := print $shared ", serviceAccount, nodeSelector, tolerations, affinity, priorityClassName, podSecurityContext, securityContext, initContainers, extraContainers, dnsConfig, hostAliases, resources" -}}
@@ -13,6 +13,12 @@ monitor.: [enabled, alerts, watchForwarders, storage, storageClass, {{ $pod }}]
 {{ . }}.serviceAccount.: [create, name, annotations]
 {{ . }}.resources.: [requests, limits, claims]
 {{- end }}
+{{- end }}
+
+{{/* The values whose keys are the user's, or those of Kubernetes or a pipeline file. `env` has its own check. */}}
+{{- define "mcpp.freeFormValues" -}}
+global labels sinks settings alerts dataVolume nodeSelector affinity annotations podAnnotations podLabels podSecurityContext
+securityContext dnsConfig requests limits env
 {{- end }}
 
 {{/* The percentage of bigrams that a list of two names shares. */}}
@@ -42,15 +48,27 @@ monitor.: [enabled, alerts, watchForwarders, storage, storageClass, {{ $pod }}]
 {{- $nearest }}
 {{- end }}
 
-{{/* A warning for each unknown key in `values`, the map at `prefix`. */}}
+{{/* A line for each unknown key in `values`, the map at `prefix`. Helm's `null` removes a key. */}}
 {{- define "mcpp.unknownValues" -}}
+{{- $freeForm := regexSplit `\s` (include "mcpp.freeFormValues" .) -1 }}
+{{- $keys := get .known .prefix | default list }}
 {{- range $key, $value := .values }}
-  {{- $inner := print $.prefix $key "." }}
-  {{- if not (get $.known $.prefix | has $key) }}
-    {{- printf "\nWARNING: unknown value %s%s" $.prefix $key }}
-    {{- with include "mcpp.nearestValue" (dict "known" $.known "prefix" $.prefix "key" $key) }}; did you mean {{ . }}?{{ end }}
-  {{- else if and (hasKey $.known $inner) (kindIs "map" $value) }}
-    {{- include "mcpp.unknownValues" (dict "known" $.known "prefix" $inner "values" $value) }}
+  {{- if has $key $keys }}
+    {{- if and (kindIs "map" $value) (not (has $key $freeForm)) }}
+      {{- include "mcpp.unknownValues" (dict "known" $.known "prefix" (print $.prefix $key ".") "values" $value) }}
+    {{- end }}
+  {{- else if not (kindIs "invalid" $value) }}
+    {{- printf "\n  %s%s" $.prefix $key }}
+    {{- if not $keys }}; {{ trimSuffix "." $.prefix }} is not a map
+    {{- else }}
+      {{- with include "mcpp.nearestValue" (dict "known" $.known "prefix" $.prefix "key" $key) }}; did you mean {{ . }}?{{ end }}
+    {{- end }}
   {{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "mcpp.checkValues" -}}
+{{- with include "mcpp.unknownValues" (dict "known" (include "mcpp.knownValues" . | fromYaml) "prefix" "" "values" .Values) }}
+  {{- fail (printf "unknown values:%s\ncorrect or remove them; `helm show values` lists the known ones" .) }}
 {{- end }}
 {{- end }}

@@ -39,6 +39,26 @@ sinks:
 {{- end }}
 {{- end }}
 
+{{/* Virtual nodes have no log files, and a pod that waits for one would hold up each update. */}}
+{{- define "mcpp.realNodes" -}}
+nodeAffinity:
+  requiredDuringSchedulingIgnoredDuringExecution:
+    nodeSelectorTerms:
+      - matchExpressions:
+          - { key: eks.amazonaws.com/compute-type, operator: NotIn, values: [fargate] }
+          - { key: type, operator: NotIn, values: [virtual-kubelet] }
+{{- end }}
+
+{{- define "mcpp.agentAffinity" -}}
+{{- $affinity := .Values.agent.affinity | default (include "mcpp.realNodes" . | fromYaml) | deepCopy }}
+{{- with include "mcpp.awaitConsumers" . }}
+  {{- $key := "requiredDuringSchedulingIgnoredDuringExecution" }}
+  {{- $anti := $affinity.podAntiAffinity | default dict }}
+  {{- $_ := fromJson . | append (get $anti $key | default list) | set $anti $key | set $affinity "podAntiAffinity" }}
+{{- end }}
+{{- toJson $affinity }}
+{{- end }}
+
 {{- if .Values.agent.enabled }}
 {{- $part := dict "root" . "part" "agent" "counts" (empty .Values.kafka.brokers) }}
 {{- $pods := dict "apiGroups" (list "") "resources" (list "pods") "verbs" (list "list" "watch") }}
