@@ -192,7 +192,8 @@ fn anchor(heading: &str) -> String {
 #[test]
 fn links_resolve_and_reach_every_page() {
     let (index, mut broken) = (page("docs/README.md"), Vec::new());
-    for (path, text) in pages().into_iter().chain([("CONTRIBUTING.md".into(), page("CONTRIBUTING.md"))]) {
+    let beside_the_manual = ["CONTRIBUTING.md", "CHANGELOG.md"].map(|name| (PathBuf::from(name), page(name)));
+    for (path, text) in pages().into_iter().chain(beside_the_manual) {
         assert!(
             path.ends_with("README.md")
                 || path

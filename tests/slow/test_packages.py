@@ -82,7 +82,7 @@ class Packages(Case):
     def test_tarball(self) -> None:
         sh = self.shell(self.start("tar", FASTMCP))
         sh(f"tar -xzf {package('*[0-9].tar.gz')} -C /usr/local --strip-components 1")
-        sh("cd /usr/local/share; ls man/man1/mcpp-logs.1 bash-completion/completions/mcpp doc/mcpp/THIRD-PARTY-NOTICES")
+        sh("cd /usr/local/share; ls man/man1/mcpp-logs.1 bash-completion/completions/mcpp doc/mcpp/THIRD-PARTY-NOTICES doc/mcpp/CHANGELOG.md")
         self.use(sh)
 
     def test_wheel(self) -> None:
