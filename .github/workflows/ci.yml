@@ -26,7 +26,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-          # tests/compare builds the newest release from the history.
+          # tests/compare builds the last release from the history.
           fetch-depth: ${{ matrix.part == 'slow' && '0' || '1' }}
       - uses: mamba-org/setup-micromamba@v2
         with:

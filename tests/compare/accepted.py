@@ -3,31 +3,23 @@
 import re
 import tomllib
 from dataclasses import dataclass
-from enum import Enum
 from functools import cache
 from pathlib import Path
 
 from differ import Difference, Json
 
 FILE = Path(__file__).with_name("accepted.toml")
+CHANGELOG = Path(__file__).resolve().parents[2] / "CHANGELOG.md"
 
 
 class AcceptedError(Exception):
-    """An entry is incomplete or too wide."""
-
-
-class Kind(Enum):
-    CORRECTED = "corrected"
-    RELEASED = "released"
+    """An entry is incomplete, too wide or not in the changelog."""
 
 
 @dataclass(frozen=True)
 class Change:
-    """One row of an entry's `changes`. Each tuple but the releases has patterns, of which one must match."""
+    """One row of an entry's `changes`. Each tuple has patterns, of which one must match."""
 
-    kind: Kind
-    reason: str
-    releases: tuple[str, ...]
     cases: tuple[str, ...]
     logs: tuple[str, ...]
     keys: tuple[str, ...]
@@ -60,11 +52,15 @@ def matches(patterns: tuple[str, ...], text: str) -> bool:
     return any(compiled(pattern).fullmatch(text) for pattern in patterns)
 
 
-def parse(text: str, known_releases: list[str]) -> list[Change]:
+def read() -> list[Change]:
+    return parse(FILE.read_text(), CHANGELOG.read_text())
+
+
+def parse(text: str, changelog: str) -> list[Change]:
     changes = []
     for number, entry in enumerate(tomllib.loads(text).get("difference", []), start=1):
         try:
-            changes += parse_entry(entry, known_releases)
+            changes += parse_entry(entry, changelog)
         except KeyError as error:
             raise AcceptedError(f"entry {number} of {FILE.name} lacks {error}; add it") from error
         except ValueError as error:
@@ -72,17 +68,15 @@ def parse(text: str, known_releases: list[str]) -> list[Change]:
     return changes
 
 
-def parse_entry(entry: Json, known_releases: list[str]) -> list[Change]:
-    check_keys(entry, {"kind", "reason", "releases", "cases", "logs", "changes"})
+def parse_entry(entry: Json, changelog: str) -> list[Change]:
+    check_keys(entry, {"changelog", "cases", "logs", "changes"})
+    check_line(entry["changelog"], changelog)
 
     changes = []
     for row in entry["changes"]:
-        check_keys(row, {"releases", "cases", "logs", "key", "record", "old", "new"})
+        check_keys(row, {"cases", "logs", "key", "record", "old", "new"})
         settings = {"logs": "", "record": "*"} | entry | row
         change = Change(
-            kind=Kind(entry["kind"]),
-            reason=entry["reason"].strip(),
-            releases=as_tuple(settings["releases"]),
             cases=as_tuple(settings["cases"]),
             logs=as_tuple(settings["logs"]),
             keys=as_tuple(row["key"]),
@@ -90,7 +84,7 @@ def parse_entry(entry: Json, known_releases: list[str]) -> list[Change]:
             old=as_tuple(row["old"]),
             new=as_tuple(row["new"]),
         )
-        check_change(change, known_releases)
+        check_change(change)
         changes.append(change)
     return changes
 
@@ -107,13 +101,20 @@ def check_keys(table: Json, known: set[str]) -> None:
             raise ValueError(f"unknown key `{key}`; choose from {', '.join(sorted(known))}")
 
 
-def check_change(change: Change, known_releases: list[str]) -> None:
-    for release in change.releases:
-        if release not in known_releases:
-            raise ValueError(f"unknown release {release}; choose from {', '.join(known_releases)}")
+def check_line(quoted: str, changelog: str) -> None:
+    """The changelog's first section is that of the working version. An item of a list counts as one line."""
+    section = changelog.partition("\n## ")[2].partition("\n## ")[0]
+    items = re.findall(r"^- (.*(?:\n  .*)*)", section, re.MULTILINE)
 
-    if not change.reason:
-        raise ValueError("its reason is empty; say why the new answer is right")
+    words = " ".join(quoted.split())
+    found = [item for item in items if words and words in " ".join(item.split())]
+    if not found:
+        raise ValueError(f"the first section of {CHANGELOG.name} has no line with {quoted!r}; tell users of the change there")
+    if len(found) > 1:
+        raise ValueError(f"{len(found)} lines of {CHANGELOG.name} have {quoted!r}; quote more of one")
+
+
+def check_change(change: Change) -> None:
     if "*" in change.cases or "*" in change.keys:
         raise ValueError("it accepts any case or any key; name them")
     if all("*" in patterns for patterns in (change.old, change.new, change.record, change.logs)):

@@ -11,7 +11,6 @@ import tempfile
 import time
 import urllib.request
 from dataclasses import dataclass
-from functools import cache
 from itertools import chain
 from pathlib import Path
 from subprocess import DEVNULL, PIPE
@@ -33,30 +32,22 @@ class Answer:
     content: Record
     messages: str
 
-    def lacks_command(self) -> bool:
-        """Whether the binary has refused a command or a flag as unknown."""
-        return self.exit_code == 2 and bool(re.search("unrecognized subcommand|unexpected argument", self.messages))
-
     def as_json(self) -> Record:
         return {"exit code": self.exit_code} | self.content
 
 
-@cache
-def has_flag(binary: Path, command: str, flag: str) -> bool:
-    usage = subprocess.run([binary, command, "--help"], capture_output=True, text=True, check=False).stdout
-    return flag in usage.split()
-
-
 def command_line(binary: Path, case: Case) -> list[str]:
-    words = [str(binary), *case.arguments]
-    if case.restores and has_flag(binary, case.arguments[0], case.restores):
-        words.append(case.restores)
-    return words
+    return [str(binary), *case.arguments]
+
+
+def isolated_environment(home: str) -> dict[str, str]:
+    no_engine = f"unix://{home}/no-engine"
+    return {"HOME": home, "TMPDIR": home, "TZ": "UTC", "DOCKER_HOST": no_engine, "CONTAINER_HOST": no_engine}
 
 
 def ask(binary: Path, case: Case, inputs: Path) -> Answer:
     with tempfile.TemporaryDirectory(prefix="mcpp-compare-") as home:
-        environment = {"HOME": home, "TMPDIR": home, "TZ": "UTC", "DOCKER_HOST": f"unix://{home}/no-engine"}
+        environment = isolated_environment(home)
         if case.output is Output.PIPELINE:
             return ask_pipeline(binary, case, inputs, environment)
 

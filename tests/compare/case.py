@@ -29,10 +29,6 @@ class Case:
     exit_codes: tuple[int, ...] = (PASSED,)
     # The exit code alone is the answer, as that of `--fail-on` for a clean log.
     may_be_silent: bool = False
-    # The first release with the tested feature, if earlier ones do not refuse the command. They skip the case.
-    since: str | None = None
-    # A flag that restores the behaviour from before it existed. Each binary that has it gets it.
-    restores: str | None = None
     # The answer is that of the last run. An earlier one builds an archive's index.
     runs: int = 1
     # The events of `aggregate` have other ids in each run.

@@ -1,7 +1,6 @@
 """The cases of the reading commands: `logs`, `analyze`, `query`, `doctor` and `metrics`.
 
 A process takes longer to start than to read a small log, so one process gets many, unless its exit code matters.
-`doctor` and `metrics` get `--file`, because a release that cannot read files would take a path for a deployment.
 """
 
 from collections.abc import Iterator
@@ -13,8 +12,6 @@ from variations import Form, Order
 
 ERRORS = "level >= ERROR"
 COUNTS = "stats count() as records, count(tool.call) as calls, count(tool.error) as errors, sum(tool.duration) as took"
-# The first release that reads the exports of log services, and knows `@file`.
-EXPORTS_RELEASE = "31ece3fb"
 # The quiet server's errors in the long logs, and the failures in the incident.
 NIGHT = ("--since", "2026-03-01T02:00:00Z", "--until", "2026-03-01T05:00:00Z")
 PEAK = ("--since", "2026-03-10T02:00:00Z", "--until", "2026-03-10T04:00:00Z")
@@ -86,7 +83,7 @@ def samples(inputs: Path) -> Iterator[Case]:
 
     some = paths_of(inputs, "samples/*-sdk/*.log") + paths_of(inputs, "samples/fastmcp3/*.log")
     yield logs("samples/logs-filter", some, "--filter", "quota exceeded", "--before-context", "1")
-    yield replace(query("samples/query-files", some, f"{COUNTS} by @file, tool.name"), since=EXPORTS_RELEASE)
+    yield query("samples/query-files", some, f"{COUNTS} by @file, tool.name")
     yield metrics("samples/metrics", some)
 
 
@@ -94,20 +91,16 @@ def exports(paths: list[str]) -> Iterator[Case]:
     """Each form has the same servers, so each needs its own process."""
     for path in paths:
         name = Path(path).name
-        yield replace(logs(f"exports/{name}/logs", [path]), since=EXPORTS_RELEASE)
+        yield logs(f"exports/{name}/logs", [path])
 
     period = ("--since", "2026-03-10T02:03:00Z", "--until", "2026-03-10T02:06:00Z")
-    together = [
-        analyze("exports/analyze", paths, "--assert", "error_rate < 10%"),
-        query("exports/query", paths, f"{COUNTS} by @file, deployment", *period),
-        doctor("exports/doctor", paths),
-        metrics("exports/metrics", paths, *period),
-    ]
-    for case in together:
-        yield replace(case, since=EXPORTS_RELEASE)
+    yield analyze("exports/analyze", paths, "--assert", "error_rate < 10%")
+    yield query("exports/query", paths, f"{COUNTS} by @file, deployment", *period)
+    yield doctor("exports/doctor", paths)
+    yield metrics("exports/metrics", paths, *period)
 
     texts = [path for path in paths if "bundle" not in path and path.endswith((".ndjson", ".jsonl", ".log"))]
-    yield replace(logs("exports/logs-as-text", texts), restores="--no-unwrap")
+    yield logs("exports/logs-as-text", texts, "--no-unwrap")
 
 
 def incident() -> Iterator[Case]:

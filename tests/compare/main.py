@@ -1,4 +1,4 @@
-"""Runs a release beside the working copy, and compares their events, ids, counts and exit codes."""
+"""Runs the last release beside the working copy, compares their answers, and tries what its manual offers."""
 
 import argparse
 import fcntl
@@ -18,15 +18,17 @@ import accepted
 import answers
 import command_cases
 import inputs
+import manual
 import pipeline_cases
 import releases
 from accepted import AcceptedError, Change
 from answers import Answer
 from case import Case, Output
 from differ import Difference
+from manual import ManualError, Offer
 from pipeline_cases import PipelineError
 from releases import ROOT, Release, ReleaseError
-from verdicts import Judgement, Verdict, judge
+from verdicts import Judgement, Verdict, judge, judge_differences
 
 SHOWN_DIFFERENCES = 5
 SHOWN_CHARACTERS = 200
@@ -47,18 +49,22 @@ class Comparison:
     def answers(self) -> Path:
         return self.release.folder / "answers"
 
-    def prepare(self) -> list[Case]:
+    def prepare(self) -> list[Case | Offer]:
         """Writes the inputs, and returns all cases."""
         for folder in (self.inputs, self.answers):
             shutil.rmtree(folder, ignore_errors=True)
         inputs.write_all(self.inputs)
 
         shipped = self.release.source / "pipelines"
-        return [*command_cases.all_cases(self.inputs), *pipeline_cases.write_all(shipped, self.inputs)]
+        return [
+            *command_cases.all_cases(self.inputs),
+            *pipeline_cases.write_all(shipped, self.inputs),
+            *manual.all_offers(self.release.source),
+        ]
 
-    def run(self, case: Case) -> Judgement:
-        if case.since and self.release.precedes(case.since):
-            return Judgement(Verdict.SKIPPED)
+    def run(self, case: Case | Offer) -> Judgement:
+        if isinstance(case, Offer):
+            return self.run_offer(case)
 
         old = answers.ask(self.release.binary, case, self.inputs)
         new = answers.ask(self.working_copy, case, self.inputs)
@@ -66,8 +72,19 @@ class Comparison:
 
         if judgement.verdict in (Verdict.DIFFERENT, Verdict.UNANSWERED):
             self.save(case, old, new)
-            # One write, so that the lines of two threads do not mix.
-            print("\n".join(self.describe(case, judgement, old, new)) + "\n\n", end="", flush=True)
+            show(self.describe(case, judgement, old, new))
+        return judgement
+
+    def run_offer(self, offer: Offer) -> Judgement:
+        reply = manual.ask(self.working_copy, offer)
+        judgement = judge_differences(offer.name, manual.shortfall(offer, reply, self.release.binary), self.changes)
+
+        for difference in judgement.unaccepted:
+            command = shlex.join([str(self.working_copy), *offer.arguments])
+            if offer.text:
+                command += f" <<<{shlex.quote(offer.text)}"
+            refusal = f"  refusal: {self.cut(reply.messages.strip())}"
+            show([f"{judgement.verdict.value}: {offer.name}", *self.describe_difference(difference), refusal, f"  repeat:  {command}"])
         return judgement
 
     def save(self, case: Case, old: Answer, new: Answer) -> None:
@@ -93,7 +110,7 @@ class Comparison:
 
         lines.append(f"  answers: {self.answers / case.name}")
         binary = shlex.quote(str(self.working_copy))
-        lines.append(f"  repeat:  MCPP={binary} tests/compare/run {self.release.name} --all --case {case.name}")
+        lines.append(f"  repeat:  MCPP={binary} tests/compare/run --all --case {case.name}")
 
         command = shlex.join(answers.command_line(self.working_copy, case))
         if case.output is not Output.PIPELINE and len(command) < 2 * SHOWN_CHARACTERS:
@@ -113,9 +130,13 @@ class Comparison:
         return text[:SHOWN_CHARACTERS] + "…"
 
 
+def show(lines: list[str]) -> None:
+    """Prints with one write, so that the lines of two threads do not mix."""
+    print("\n".join(lines) + "\n\n", end="", flush=True)
+
+
 def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="tests/compare/run", description=__doc__)
-    parser.add_argument("commit", nargs="?", help="Compare with this commit. Default: the last one of releases.txt")
     parser.add_argument("--case", action="append", metavar="TEXT", help="Run the cases whose name contains TEXT; repeatable")
     parser.add_argument("--list", action="store_true", help="Print the names of the cases instead of running them")
     parser.add_argument("--all", action="store_true", help="Print every difference in full")
@@ -130,19 +151,14 @@ def build_working_copy() -> Path:
     return releases.TARGET / "debug/mcpp"
 
 
-def read_changes(release: Release) -> list[Change]:
-    changes = accepted.parse(accepted.FILE.read_text(), [listed.name for listed in releases.listed()])
-    return [change for change in changes if release.name in change.releases]
-
-
-def unused_changes(changes: list[Change], judgements: list[Judgement], left_out: list[Case]) -> list[Change]:
+def unused_changes(changes: list[Change], judgements: list[Judgement], left_out: list[Case | Offer]) -> list[Change]:
     """Returns the changes that have matched nothing, although all their cases have run."""
     used = {change for judgement in judgements for change in judgement.used}
     unused = [change for change in changes if change not in used]
     return [change for change in unused if not any(change.covers_case(case.name) for case in left_out)]
 
 
-def compare(comparison: Comparison, selected: list[Case], left_out: list[Case]) -> bool:
+def compare(comparison: Comparison, selected: list[Case | Offer], left_out: list[Case | Offer]) -> bool:
     """Prints the differences and the counts, and returns whether the comparison has passed."""
     started = time.monotonic()
     with ThreadPoolExecutor(os.cpu_count()) as pool:
@@ -152,21 +168,22 @@ def compare(comparison: Comparison, selected: list[Case], left_out: list[Case]) 
     for change in unused:
         print(f"unused: {', '.join(change.keys)} in {', '.join(change.cases)}")
         print(f"  old: {' or '.join(change.old)}\n  new: {' or '.join(change.new)}")
-        print(f"  no difference matches it; remove {comparison.release.name} from it in {accepted.FILE.name}\n")
+        print(f"  no difference matches it; remove it from {accepted.FILE.name}\n")
 
     counts = Counter(judgement.verdict for judgement in judgements)
-    compared = len(judgements) - counts[Verdict.SKIPPED]
     totals = ", ".join(f"{counts[verdict]} {verdict.value}" for verdict in Verdict)
     seconds = time.monotonic() - started
-    print(f"{comparison.release.name}: {compared} compared, {totals}, {len(unused)} unused entries, in {seconds:.0f} s")
+    print(f"{comparison.release.name}: {len(judgements)} compared, {totals}, {len(unused)} unused entries, in {seconds:.0f} s")
 
     return not (counts[Verdict.DIFFERENT] or counts[Verdict.UNANSWERED] or unused)
 
 
 def main() -> int:
     arguments = parse_arguments()
-    release = releases.find(arguments.commit)
-    comparison = Comparison(release, build_working_copy(), read_changes(release), arguments.all)
+    changes = accepted.read()
+    release = releases.last()
+    comparison = Comparison(release, build_working_copy(), changes, arguments.all)
+    manual.check_refusals(comparison.working_copy)
     releases.build(release)
 
     # A second run would replace the inputs of the first.
@@ -191,6 +208,6 @@ def main() -> int:
 if __name__ == "__main__":
     try:
         sys.exit(main())
-    except (ReleaseError, AcceptedError, PipelineError, subprocess.CalledProcessError) as error:
+    except (ReleaseError, AcceptedError, ManualError, PipelineError, subprocess.CalledProcessError) as error:
         print(f"compare: {error}", file=sys.stderr)
         sys.exit(2)

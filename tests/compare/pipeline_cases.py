@@ -26,8 +26,6 @@ HTTP_SINKS = {
     "otlp": {"url": "${CAPTURE}/otlp/SINK", "protocol": "http/json"},
 }
 
-# A file that starts with this keeps the ids of every release.
-DATE_AND_TIME = rb".{0,60}\d\d[-/]\d\d[-/]\d\d[T ]\d\d:\d\d:\d\d"
 CONTAINERS = 'container_files: { paths: ["../containers/*/*-json.log"] }'
 OTLP = 'otlp: { listen: "${OTLP_LISTEN}" }'
 # The replacement for each kind of source.
@@ -52,7 +50,6 @@ def write_all(shipped: Path, inputs: Path) -> Iterator[Case]:
 
     # Only pipelines show ids, and the shipped ones read few of the logs and write no spans.
     texts["all-samples"] = own_pipeline(file_sources(inputs, "samples/*/*.log"), "parse: auto", "extract: tools")
-    texts["dated-samples"] = own_pipeline(file_sources(inputs, "samples/*/*.log", first_line=DATE_AND_TIME), "keep: [message, deployment]")
     texts["all-spans"] = own_pipeline(f"  spans:\n    {OTLP}\n", "extract: tools")
     texts["only-errors"] = own_pipeline(file_sources(inputs, "levels/*"), "parse: auto", "filter: level >= ERROR")
 
@@ -68,13 +65,10 @@ def write_all(shipped: Path, inputs: Path) -> Iterator[Case]:
         yield case
 
 
-def file_sources(inputs: Path, pattern: str, first_line: bytes = b"") -> str:
+def file_sources(inputs: Path, pattern: str) -> str:
     """Returns one source for each file, so that every event names its log."""
     sources = ""
     for number, path in enumerate(sorted(inputs.glob(pattern))):
-        if not re.match(first_line, path.read_bytes()):
-            continue
-
         name = path.relative_to(inputs)
         sources += f"  log{number}:\n    file: {{ paths: [../{name}], deployment: {name} }}\n"
     return sources

@@ -1,16 +1,14 @@
-"""Finds a release in the git history, and builds it once below target/releases/.
+"""Finds the last release in the git history, and builds it once below target/releases/.
 
-- All releases share one cargo directory, so a dependency is compiled once. It is not the working copy's.
-- A build has no Kafka and no Kubernetes client, which no case uses and which take most of the time.
+- The build has its own cargo directory, so it leaves that of the working copy valid.
+- It has no Kafka and no Kubernetes client, which no case runs and which take most of the time.
 """
 
 import fcntl
-import json
 import os
 import shutil
 import subprocess
 import sys
-import tomllib
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -21,7 +19,7 @@ BUILDS = TARGET / "releases"
 
 
 class ReleaseError(Exception):
-    """A release cannot be found or built."""
+    """The release cannot be found or built."""
 
 
 @dataclass(frozen=True)
@@ -44,25 +42,13 @@ class Release:
     def source(self) -> Path:
         return self.folder / "source"
 
-    def precedes(self, revision: str) -> bool:
-        later = find(revision)
-        return later != self and git("merge-base", "--is-ancestor", self.commit, later.commit).returncode == 0
-
-
-def listed() -> list[Release]:
-    """Returns the releases, oldest first."""
-    lines = LIST.read_text().splitlines()
-    return [Release(line.split()[0]) for line in lines if line and not line.startswith("#")]
-
 
 def git(*arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(["git", "-C", str(ROOT), *arguments], capture_output=True, text=True, check=False)
 
 
-def find(revision: str | None) -> Release:
-    """Returns the commit that `revision` names, or else the newest release."""
-    if revision is None:
-        revision = listed()[-1].commit
+def last() -> Release:
+    revision = LIST.read_text().splitlines()[-1].split()[0]
 
     found = git("rev-parse", "--verify", "--quiet", "--end-of-options", revision + "^{commit}")
     if found.returncode == 0:
@@ -73,7 +59,7 @@ def find(revision: str | None) -> Release:
         raise ReleaseError(f"cannot read the git history of {ROOT}: {shallow.stderr.strip()}; run this in a git clone")
     if shallow.stdout.strip() == "true":
         raise ReleaseError(f"cannot find commit {revision} in this shallow clone; run `git fetch --unshallow`")
-    raise ReleaseError(f"cannot find commit {revision}; run `git fetch`, or name a commit of {LIST.relative_to(ROOT)}")
+    raise ReleaseError(f"cannot find commit {revision}; run `git fetch`, or correct {LIST.relative_to(ROOT)}")
 
 
 def build(release: Release) -> None:
@@ -92,7 +78,7 @@ def build(release: Release) -> None:
 
         # All commits of one version are the same package to cargo, which would tell them apart only by file times.
         cargo(release, "clean", "--locked", "--package", "mcpp")
-        cargo(release, "build", "--locked", "--no-default-features", "--bin", "mcpp", *profile_options())
+        cargo(release, "build", "--locked", "--no-default-features", "--bin", "mcpp")
 
         (BUILDS / "cargo/debug/mcpp").rename(release.binary)
 
@@ -108,19 +94,6 @@ def export_source(release: Release) -> None:
 
     subprocess.run(["tar", "-xf", archive, "-C", release.source], check=True)
     archive.unlink()
-
-
-def profile_options() -> list[str]:
-    """Returns the working copy's debug profile as options. Some releases optimise every dependency."""
-    settings = ["opt-level=0", "debug=false", "incremental=false", "lto=false"]
-
-    manifest = tomllib.loads((ROOT / "Cargo.toml").read_text())
-    for package, profile in manifest["profile"]["dev"]["package"].items():
-        for key, value in profile.items():
-            settings.append(f'package."{package}".{key}={json.dumps(value)}')
-        settings.append(f'package."{package}".debug-assertions=false')
-
-    return [f"--config=profile.dev.{setting}" for setting in settings]
 
 
 def cargo(release: Release, *arguments: str) -> None:

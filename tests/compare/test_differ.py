@@ -3,7 +3,6 @@
 import unittest
 
 import accepted
-import releases
 from answers import Answer
 from case import Case, Output
 from differ import Json, Record, differences
@@ -14,12 +13,22 @@ FULL = {"deployment": "shop", "message": "disk is full", "level": "ERROR"}
 CASE = Case("levels/logs", ("logs",), Output.RECORDS, exit_codes=(0, 4))
 ENTRY = """
 [[difference]]
-kind = "corrected"
-reason = "The disk is full."
-releases = ["bd97d70f"]
+changelog = "A full disk is an error"
 cases = ["levels/*"]
 logs = ["shop"]
 changes = [{ key = "records[].level", record = "*disk*", old = '"INFO"', new = '"ERROR"' }]
+"""
+CHANGELOG = """# Changelog
+
+## 0.2.0
+
+- A full disk
+  is an error, in every log.
+- A full spool waits.
+
+## 0.1.0
+
+- A slow disk is a warning.
 """
 
 
@@ -27,12 +36,12 @@ def found(old: Json, new: Json) -> list[tuple[str, str, str]]:
     return [(difference.place.key, difference.old, difference.new) for difference in differences(old, new)]
 
 
-def answer(*records: Record, exit_code: int = 0, messages: str = "") -> Answer:
-    return Answer(exit_code, {"records": list(records)} if records else {}, messages)
+def answer(*records: Record, exit_code: int = 0) -> Answer:
+    return Answer(exit_code, {"records": list(records)} if records else {}, "")
 
 
 def verdict(old: Answer, new: Answer, entries: str = "") -> Verdict:
-    return judge(CASE, old, new, accepted.parse(entries, ["bd97d70f"])).verdict
+    return judge(CASE, old, new, accepted.parse(entries, CHANGELOG)).verdict
 
 
 class Differ(unittest.TestCase):
@@ -97,12 +106,9 @@ class Verdicts(unittest.TestCase):
         self.assertEqual(verdict(answer(), answer()), Verdict.UNANSWERED)
         self.assertEqual(verdict(answer(READY, exit_code=1), answer(READY, exit_code=1)), Verdict.UNANSWERED)
 
-    def test_only_the_release_may_lack_a_flag(self) -> None:
-        refusal = answer(exit_code=2, messages="error: unexpected argument '--until' found")
-
-        self.assertEqual(verdict(refusal, answer(READY)), Verdict.SKIPPED)
-        self.assertEqual(verdict(answer(READY), refusal), Verdict.DIFFERENT)
-        self.assertEqual(verdict(refusal, refusal), Verdict.UNANSWERED)
+    def test_refusal_by_either_binary_is_a_difference(self) -> None:
+        self.assertEqual(verdict(answer(exit_code=2), answer(READY)), Verdict.DIFFERENT)
+        self.assertEqual(verdict(answer(READY), answer(exit_code=2)), Verdict.DIFFERENT)
 
     def test_entry_accepts_only_what_it_names(self) -> None:
         old = FULL | {"level": "INFO"}
@@ -115,7 +121,7 @@ class Verdicts(unittest.TestCase):
         self.assertEqual(verdict(answer(old), answer(FULL, exit_code=4), ENTRY), Verdict.DIFFERENT)
 
     def test_entry_without_a_difference_stays_unused(self) -> None:
-        self.assertEqual(judge(CASE, answer(FULL), answer(FULL), accepted.parse(ENTRY, ["bd97d70f"])).used, set())
+        self.assertEqual(judge(CASE, answer(FULL), answer(FULL), accepted.parse(ENTRY, CHANGELOG)).used, set())
 
 
 class Entries(unittest.TestCase):
@@ -123,15 +129,18 @@ class Entries(unittest.TestCase):
         edits = [
             ('"levels/*"', '"*"'),
             ('"records[].level"', '"*"'),
-            ('"The disk is full."', '""'),
-            ('"corrected"', '"regression"'),
-            ("bd97d70f", "00000000"),
+            ('changelog = "A full disk is an error"', ""),
             ("record =", "recrod ="),
             (""", old = '"INFO"'""", ""),
         ]
         for text, replacement in edits:
             with self.subTest(replacement), self.assertRaises(accepted.AcceptedError):
-                accepted.parse(ENTRY.replace(text, replacement), ["bd97d70f"])
+                accepted.parse(ENTRY.replace(text, replacement), CHANGELOG)
+
+    def test_entry_quotes_one_line_of_the_working_version(self) -> None:
+        for quoted in ("", "A full disk is fatal", "A slow disk is a warning", "A full", "0.2.0"):
+            with self.subTest(quoted), self.assertRaisesRegex(accepted.AcceptedError, "CHANGELOG.md"):
+                accepted.parse(ENTRY.replace("A full disk is an error", quoted), CHANGELOG)
 
     def test_reviewed_file_is_valid(self) -> None:
-        accepted.parse(accepted.FILE.read_text(), [release.name for release in releases.listed()])
+        accepted.read()

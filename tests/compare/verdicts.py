@@ -12,7 +12,6 @@ from differ import Difference, Record, differences
 class Verdict(Enum):
     EQUAL = "equal"
     ACCEPTED = "accepted"
-    SKIPPED = "skipped"
     DIFFERENT = "different"
     # Both binaries have failed, or printed nothing, so their agreement shows nothing.
     UNANSWERED = "unanswered"
@@ -31,22 +30,23 @@ def has_answered(case: Case, answer: Answer) -> bool:
 
 
 def judge(case: Case, old: Answer, new: Answer, changes: list[Change]) -> Judgement:
-    if old.lacks_command() and has_answered(case, new):
-        return Judgement(Verdict.SKIPPED)
     if not has_answered(case, old) and not has_answered(case, new):
         return Judgement(Verdict.UNANSWERED)
 
     # An output that only one binary has counts as empty for the other. Otherwise it would pass as an added key.
     outputs: Record = {name: [] for name in old.content | new.content}
-    found = differences(outputs | old.as_json(), outputs | new.as_json())
+    return judge_differences(case.name, differences(outputs | old.as_json(), outputs | new.as_json()), changes)
+
+
+def judge_differences(case: str, found: list[Difference], changes: list[Change]) -> Judgement:
     if not found:
         return Judgement(Verdict.EQUAL)
 
-    candidates = [change for change in changes if change.covers_case(case.name)]
+    candidates = [change for change in changes if change.covers_case(case)]
     unaccepted = []
     used = set()
     for difference in found:
-        covering = [change for change in candidates if change.covers(case.name, difference)]
+        covering = [change for change in candidates if change.covers(case, difference)]
         used.update(covering)
         if not covering:
             unaccepted.append(difference)

@@ -1,4 +1,4 @@
-"""The working copy gives the answers of the newest release."""
+"""The working copy gives the answers of the last release, and accepts what its manual offers."""
 
 import subprocess
 import unittest
@@ -7,7 +7,7 @@ from harness import ROOT, report
 
 
 class Releases(unittest.TestCase):
-    def test_answers_are_those_of_the_newest_release(self) -> None:
+    def test_answers_are_those_of_the_last_release(self) -> None:
         """It has no time limit, because the first run builds the release."""
         done = subprocess.run([ROOT / "tests/compare/run"], capture_output=True, text=True, check=False)
 
