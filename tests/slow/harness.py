@@ -76,6 +76,11 @@ def free_port() -> int:
         return int(probe.getsockname()[1])
 
 
+def listens(host: str, port: int) -> bool:
+    with socket.socket() as probe:
+        return probe.connect_ex((host, port)) == 0
+
+
 def conda_program(name: str, package: str = "") -> str:
     """Installs a program from conda-forge into target/, and returns its path."""
     program = TOOLS / name / "bin" / name
@@ -159,6 +164,7 @@ class Case(unittest.TestCase):
         """Starts a private broker with one topic, and returns its address."""
         script, host, port = ROOT / "tests/services/kafka", os.environ.get("NODE_IP", "127.0.0.1"), free_port()
         self.launch(script, "run", self.dir / "kafka", port, env={"KAFKA_ADDRESS": host}, stdout=subprocess.DEVNULL)
+        until("the broker", lambda: listens(host, port))
         where = ("--bootstrap-server", f"{host}:{port}", "--topic", topic)
         run(script, "tool", "org.apache.kafka.tools.TopicCommand", *where, "--create", "--partitions", partitions)
         return f"{host}:{port}"

@@ -69,6 +69,6 @@ securityContext dnsConfig requests limits env
 
 {{- define "mcpp.checkValues" -}}
 {{- with include "mcpp.unknownValues" (dict "known" (include "mcpp.knownValues" . | fromYaml) "prefix" "" "values" .Values) }}
-  {{- fail (printf "unknown values:%s\ncorrect or remove them; `helm show values` lists the known ones" .) }}
+  {{- fail (printf "unknown values:%s\ncorrect or remove them; `helm show values` lists the known ones, and `--reset-then-reuse-values --set NAME=null` removes one from a release" .) }}
 {{- end }}
 {{- end }}
