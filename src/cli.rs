@@ -61,20 +61,12 @@ use crate::relay::child;
 use crate::telemetry::follow_status::clear_status_line;
 use error::{CommandError, CommandResult, fail, usage};
 
-/// Success, even if nothing matched.
-pub const DONE: u8 = 0;
-/// Failed.
-pub const FAILED: u8 = 1;
+pub use crate::engine::exit_code::{DONE, FAILED, INTERRUPTED, UNDELIVERED};
+
 /// Invalid command line.
 pub const USAGE: u8 = 2;
-/// `run` stopped with undelivered events.
-pub const UNDELIVERED: u8 = 3;
-/// A record matched `--fail-on`.
-pub const MATCHED: u8 = 4;
 /// Invalid pipeline file.
 pub const BAD_FILE: u8 = 78;
-/// Ended by Ctrl-C.
-pub const INTERRUPTED: u8 = 130;
 
 const EXAMPLES: &str = "\
 Examples:

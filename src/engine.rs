@@ -9,6 +9,7 @@ mod aggregate_state;
 mod checkpointer;
 pub mod dlq_replay;
 mod dry_run;
+pub mod exit_code;
 mod external_commits;
 pub mod input_watch;
 mod lane;
@@ -46,6 +47,7 @@ use crate::output::delivery::LastRetries;
 use crate::output::delivery::spool::SpoolError;
 use crate::plan::{Branch, PlannedStage};
 use crate::stages::watch::StepWatch;
+use crate::telemetry::account::Account;
 use crate::telemetry::error_chain;
 use crate::telemetry::health::SinkHealth;
 use crate::telemetry::{BranchCounters, Progress};
@@ -111,8 +113,8 @@ pub struct EngineOptions {
 pub struct RunOutcome {
     /// Files and container logs that could not be read, or not to their end.
     pub unreadable: u64,
-    /// Those of them that are compressed files, and cut or corrupt.
-    pub damaged: u64,
+    /// The losses, faults and waiting events at its end.
+    pub account: Account,
     /// Fatal errors, one line each.
     pub failed: Vec<String>,
     /// A source failed before it had opened its input.

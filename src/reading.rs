@@ -10,6 +10,7 @@
 pub mod arguments;
 mod background;
 mod desktop;
+mod gate;
 pub mod inputs;
 mod outcome;
 mod period;
@@ -20,7 +21,7 @@ mod seek;
 
 pub use background::LogReader;
 pub use inputs::backend_source;
-pub use outcome::{Completeness, Layouts, ReadOutcome};
+pub use outcome::{Layouts, ReadOutcome};
 pub use period::Period;
 pub use planned_read::{Extent, LogReadError, PlannedRead, ReadOptions, SinkErrors};
 pub use request::{LINES, LastMetrics, LogRequest};

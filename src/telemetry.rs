@@ -45,6 +45,8 @@ pub struct Progress {
     pub untimed: Counter,
     /// Exports that are known to lack records or their lines.
     pub incomplete_exports: Counter,
+    /// Those of them that lack records.
+    pub paged_exports: Counter,
     /// How each log that is no plain one is read, by its name.
     pub layouts: Mutex<std::collections::BTreeMap<String, String>>,
     /// The times outside that range.
@@ -120,7 +122,7 @@ impl Progress {
         }
     }
 
-    fn source_totals(&self) -> [&Counter; 8] {
+    fn source_totals(&self) -> [&Counter; 9] {
         let Progress { read, follow, .. } = self;
         [
             &read.gaps,
@@ -129,6 +131,7 @@ impl Progress {
             &read.rotations,
             &read.failed,
             &read.recovered,
+            &read.without_log,
             &follow.reconnects,
             &follow.reader_changes,
         ]

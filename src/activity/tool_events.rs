@@ -43,6 +43,16 @@ impl ToolEvent {
 /// Calls `f` for each tool event that no stage has dropped, in the order of the rows.
 #[inline]
 pub fn for_each_tool_event(batch: &Batch, mut f: impl FnMut(ToolEvent)) {
+    for_each_tool_row(batch, |event| {
+        if batch.rows[event.index].alive() {
+            f(event);
+        }
+    });
+}
+
+/// Like [`for_each_tool_event`], but also for the rows that a filter has dropped.
+#[inline(always)]
+pub fn for_each_tool_row(batch: &Batch, mut f: impl FnMut(ToolEvent)) {
     let [mut names, mut calls, mut errors, mut durations] =
         [Field::TOOL_NAME, Field::TOOL_CALL, Field::TOOL_ERROR, Field::TOOL_DURATION]
             .map(|field| batch.cursor(field));
@@ -58,7 +68,7 @@ pub fn for_each_tool_event(batch: &Batch, mut f: impl FnMut(ToolEvent)) {
         };
         let duration =
             if let Cell::Duration(nanos) = durations.take(row) { Some(nanos.max(0)) } else { None };
-        if (is_call || error.is_some() || duration.is_some()) && batch.rows[row as usize].alive() {
+        if is_call || error.is_some() || duration.is_some() {
             f(ToolEvent { index: row as usize, name: names.at(row), is_call, error, duration });
         }
     }

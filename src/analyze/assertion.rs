@@ -48,12 +48,10 @@ pub struct Assertion(Expr);
 /// The result of an [`Assertion`].
 #[derive(Debug, Default)]
 pub struct Verdict<'a> {
-    /// The number of tools that meet it.
-    pub met: usize,
     /// The tools that break it.
     pub broken: Vec<&'a ToolRow>,
-    /// The number of tools whose logs lack a value that would decide it.
-    pub unknown: usize,
+    /// The tools whose logs lack a value that would decide it.
+    pub unknown: Vec<&'a ToolRow>,
 }
 
 impl Assertion {
@@ -81,6 +79,26 @@ impl Assertion {
         self.0.as_str()
     }
 
+    /// A condition on records that reads the fields on which the assertion depends.
+    pub fn to_record_condition(&self) -> Expr {
+        let is_duration =
+            |name: &str| ["p50", "p95", "p99", "max"].iter().any(|figure| name.starts_with(figure));
+        let reads_durations = self.0.field_names().iter().any(|(name, _)| is_duration(name));
+        let text =
+            if reads_durations { "exists(tool.call) or exists(tool.duration)" } else { "exists(tool.call)" };
+        Expr::parse(text).expect("both conditions are valid")
+    }
+
+    /// Whether it holds for any tool of a server, whatever its figures are.
+    pub fn exempts(&self, server: &str) -> bool {
+        let names = self.0.field_names();
+        let rows = [ToolRow { server: server.to_owned(), ..ToolRow::default() }];
+        let verdict = self.check(&rows);
+        names.iter().any(|(name, _)| *name == "server")
+            && verdict.broken.is_empty()
+            && verdict.unknown.is_empty()
+    }
+
     /// Tests each row.
     pub fn check<'a>(&self, rows: &'a [ToolRow]) -> Verdict<'a> {
         let (key, name) = (String::new(), String::new());
@@ -100,9 +118,9 @@ impl Assertion {
                 batch.set(0, Field::named(name), cell);
             }
             match self.0.decide(&batch, 0, &mut scratch) {
-                Some(true) => verdict.met += 1,
+                Some(true) => {}
                 Some(false) => verdict.broken.push(row),
-                None => verdict.unknown += 1,
+                None => verdict.unknown.push(row),
             }
         }
         verdict
@@ -135,7 +153,12 @@ mod tests {
         ] {
             let verdict = Assertion::parse(condition).ok().unwrap().check(&rows);
             let names: Vec<&str> = verdict.broken.iter().map(|row| &*row.server).collect();
-            assert_eq!((verdict.met, &names[..], verdict.unknown), (met, broken, unknown), "{condition}");
+            let undecided = verdict.unknown.len();
+            assert_eq!(
+                (rows.len() - names.len() - undecided, &names[..], undecided),
+                (met, broken, unknown),
+                "{condition}"
+            );
         }
     }
 

@@ -6,11 +6,9 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueEnum};
 
 use super::inputs::{InputFlags, InputReader};
+use super::run_report::report_obstacles;
 use super::terminal::{ColorFlag, has_colour, terminal_width};
-use super::{
-    CommandError, CommandResult, DONE, FAILED, INTERRUPTED, MATCHED, USAGE, diagnostics, fail, print,
-    print_notice, usage,
-};
+use super::{CommandError, CommandResult, DONE, USAGE, diagnostics, fail, print, print_notice, usage};
 use crate::analyze::assertion::Assertion;
 use crate::analyze::baseline::{Baseline, pair_servers, shifted};
 use crate::analyze::collector::Collector;
@@ -19,10 +17,13 @@ use crate::analyze::html;
 use crate::analyze::report::Report;
 use crate::analyze::text::{self, TextStyle};
 use crate::analyze::totals::Totals;
-use crate::event::{Nanos, unix_now};
-use crate::reading::Period;
+use crate::engine::exit_code::{Ending, FinalAccount, Shortfall};
+use crate::engine::input_watch::UnseenSignal;
+use crate::event::{CallSignal, Nanos, unix_now};
 use crate::reading::arguments::{Arguments, Subject};
-use crate::text::human::READABLE_ALIASES;
+use crate::reading::inputs::Inputs;
+use crate::reading::{Period, ReadOutcome};
+use crate::text::human::{READABLE_ALIASES, blank_controls};
 use crate::text::json_yaml::to_json;
 use crate::wording::count;
 
@@ -44,7 +45,8 @@ pub struct AnalyzeArgs {
     /// FROM..TO; or other files. Without --since, the last day or duration of the input is analysed.
     #[arg(long, value_name = "yesterday|PERIOD|FILE")]
     pub compare: Option<String>,
-    /// Exit with 4 if a tool breaks this condition on server, tool, calls, errors, error_rate, p50, p95, p99 or max.
+    /// Exit with 4 if a tool breaks this condition on server, tool, calls, errors, error_rate, p50, p95, p99 or max, and
+    /// with 1 if the logs cannot answer it.
     #[arg(long, value_name = "EXPR")]
     pub assert: Option<String>,
     /// Output format.
@@ -82,11 +84,20 @@ struct Analysis<'a> {
     args: &'a AnalyzeArgs,
     arguments: Arguments,
     reader: InputReader,
-    /// The worst exit code of the runs.
-    code: u8,
+    assertion: Option<&'a Assertion>,
+    /// The latest read, which has the period that the assertion is about.
+    judged: Option<JudgedRead>,
+    account: FinalAccount,
     gaps: u64,
     unknown_logs: BTreeSet<String>,
     is_incomplete: bool,
+}
+
+/// A finished read, with all that is needed to repeat it.
+struct JudgedRead {
+    outcome: ReadOutcome,
+    inputs: Inputs,
+    period: Period,
 }
 
 impl Analysis<'_> {
@@ -98,9 +109,11 @@ impl Analysis<'_> {
     ) -> Result<[Totals; N], CommandError> {
         let since = periods.iter().map(|period| period.since).min().flatten();
         let until = periods.iter().try_fold(Nanos::MIN, |last, period| Some(last.max(period.until?)));
-        let mut request = input
-            .request("analyze", &input.arguments(Subject::Files), Period { since, until })?
-            .reads_all_parts();
+        let whole = Period { since, until };
+        let inputs = input.resolve_for_report(&input.arguments(Subject::Files), whole)?;
+        let gate = self.assertion.map(Assertion::to_record_condition);
+        let mut request =
+            input.to_request(inputs.clone(), "analyze", whole).reads_all_parts().watches(gate, None);
         let is_html = self.args.format == ReportFormat::Html;
         let collectors: [_; N] = std::array::from_fn(|at| {
             Collector::new(Totals::new(is_html && at == 0), self.reader.stop.clone())
@@ -113,11 +126,14 @@ impl Analysis<'_> {
             };
         }
 
-        let (outcome, code) = self.reader.read(input, input.check(request)?)?;
-        self.code = self.code.max(code);
+        let (outcome, account) = self.reader.read(input, input.check(request)?)?;
+        self.account.merge(&account);
         self.gaps = outcome.gaps();
         self.unknown_logs.extend(outcome.unknown_logs());
         self.is_incomplete |= outcome.has_incomplete_export();
+        if self.assertion.is_some() {
+            self.judged = Some(JudgedRead { outcome, inputs, period: whole });
+        }
 
         let totals = collectors.map(|collector| collector.take());
         totals.iter().try_for_each(Totals::check).map_err(|error| fail(&error.to_string()))?;
@@ -199,7 +215,9 @@ pub fn run(args: &AnalyzeArgs) -> CommandResult {
         args,
         arguments: args.input.arguments(Subject::Files),
         reader: InputReader::new()?,
-        code: DONE,
+        assertion: assertion.as_ref(),
+        judged: None,
+        account: FinalAccount::new(Ending::Finished),
         gaps: 0,
         unknown_logs: BTreeSet::new(),
         is_incomplete: false,
@@ -210,19 +228,19 @@ pub fn run(args: &AnalyzeArgs) -> CommandResult {
         ReportFormat::Json | ReportFormat::Csv => args.input.zone,
         ReportFormat::Text | ReportFormat::Markdown | ReportFormat::Html => args.input.shown_zone(),
     };
-    report.not_understood = Vec::from_iter(analysis.unknown_logs);
-    report.partial = analysis.code != DONE || analysis.is_incomplete;
+    report.not_understood = Vec::from_iter(std::mem::take(&mut analysis.unknown_logs));
+    report.partial = !analysis.account.is_whole() || analysis.is_incomplete;
     // The gaps of containers are also records.
     report.gaps = report.gaps.max(analysis.gaps);
     let written = write(args, &report, &args.input.describe(&analysis.arguments))?;
-    Ok(match assertion {
-        _ if analysis.code == INTERRUPTED => {
-            print_notice("interrupted; the report is partial");
-            INTERRUPTED
-        }
-        Some(assertion) => judge(&assertion, &report).max(analysis.code).max(written),
-        None => analysis.code.max(written),
-    })
+    analysis.account.add_if(written != DONE, Shortfall::Failure);
+
+    if analysis.account.ending == Ending::Interrupted {
+        print_notice("interrupted; the report is partial");
+    } else if let Some(assertion) = &assertion {
+        judge(assertion, &report, &mut analysis);
+    }
+    Ok(analysis.account.exit_code())
 }
 
 fn write(args: &AnalyzeArgs, report: &Report, title: &str) -> CommandResult {
@@ -240,34 +258,44 @@ fn write(args: &AnalyzeArgs, report: &Report, title: &str) -> CommandResult {
     Ok(DONE)
 }
 
-/// Prints the tools that break the assertion to stderr, and returns the exit code.
-fn judge(assertion: &Assertion, report: &Report) -> u8 {
+/// Prints the tools that break the assertion, or else the reasons why it cannot pass, and records that.
+fn judge(assertion: &Assertion, report: &Report, analysis: &mut Analysis<'_>) {
     let verdict = assertion.check(&report.tools);
-    if verdict.unknown > 0 {
-        let tools = count(verdict.unknown as u64, "tool");
-        print_notice(&format!(
-            "--assert is not decided for {tools}, because the logs lack a value; see `mcpp doctor`"
+    if !verdict.broken.is_empty() {
+        let tools = count(verdict.broken.len() as u64, "tool");
+        let title = format!("mcpp: {} is false for {tools}", assertion.as_str());
+        let style = TextStyle { top: usize::MAX, width: None, colours: false };
+        eprint!("{}", text::tools_table(&title, &verdict.broken, style));
+        analysis.account.has_match = true;
+        return;
+    }
+
+    let mut obstacles = Vec::new();
+    if let Some(first) = verdict.unknown.first() {
+        let tools = count(verdict.unknown.len() as u64, "tool");
+        let example = blank_controls(&format!(
+            "{} of {}",
+            first.tool.as_deref().unwrap_or("an unnamed one"),
+            first.server
+        ));
+        obstacles.push(format!(
+            "it is not decided for {tools}, such as {example}, whose log lacks a value; `mcpp doctor` says how to log it, or allow that as in `not exists(p95) or p95 < 2s`"
         ));
     }
-    if !verdict.broken.is_empty() {
-        let title = format!(
-            "mcpp: {} is false for {}",
-            assertion.as_str(),
-            count(verdict.broken.len() as u64, "tool")
-        );
-        eprint!(
-            "{}",
-            text::tools_table(
-                &title,
-                &verdict.broken,
-                TextStyle { top: usize::MAX, width: None, colours: false }
-            )
-        );
-        return MATCHED;
+    if let Some(read) = analysis.judged.take() {
+        if analysis.args.input.where_.is_some()
+            && report.records == 0
+            && report.tools.is_empty()
+            && !read.outcome.is_empty()
+        {
+            obstacles.push("--where selects no record; check its names and values".to_owned());
+        }
+        obstacles.extend(read.outcome.gate_obstacles());
+
+        // The tools' rows have shown which other signals are missing.
+        let mut unseen = read.outcome.unseen_signals(read.inputs, read.period, &analysis.reader.stop);
+        unseen.retain(|one| one.signal == CallSignal::Calls && !assertion.exempts(one.server()));
+        obstacles.extend(UnseenSignal::describe_all(&unseen));
     }
-    if verdict.met == 0 {
-        print_notice("--assert has checked no tool, and therefore fails");
-        return FAILED;
-    }
-    DONE
+    report_obstacles("--assert", &obstacles, &mut analysis.account);
 }

@@ -8,11 +8,12 @@ use serde_json::json;
 use super::deployments::{self, DeploymentFormat, humanize};
 use super::engine_flags::{self, BackendFlags};
 use super::terminal::terminal_width;
-use super::{CommandResult, FAILED, existing_data_dir, fail, print, usage};
+use super::{CommandResult, existing_data_dir, fail, print, usage};
 use crate::analyze::performance::{Observations, PerformanceReport};
 use crate::analyze::report::Timestamp;
 use crate::checkpoint::locations::pipeline_dirs;
 use crate::config::units;
+use crate::engine::exit_code::Ending;
 use crate::event::{Nanos, SECOND, unix_now};
 use crate::fleet::health_tracker::{HealthTracker, SharedCounts};
 use crate::health::phrases::past_time;
@@ -95,8 +96,9 @@ async fn analyze(args: &PerformanceArgs) -> CommandResult {
     let targets = Vec::from_iter(chosen.iter().map(|one| log_target(&one.id)));
     let source = backend_source(&engine, Some(since), json!({ "targets": targets }));
     let (counts, mut calls) = (SharedCounts::recording(&settings, step), HealthState::default());
-    let read =
-        async { LogRequest::new("analyze-performance", source).reduce(counts.clone()).read()?.wait().await };
+    let read = async {
+        LogRequest::new("analyze-performance", source).reduce(counts.clone()).read()?.outcome().await
+    };
     let outcome = read.await.map_err(|error| fail(&error_chain(&error)))?;
     calls.add_counts(counts.take(), now);
 
@@ -114,7 +116,8 @@ async fn analyze(args: &PerformanceArgs) -> CommandResult {
         trends,
     };
     let mut report = seen.analyze();
-    let is_partial = outcome.unreadable > 0 || !outcome.failed.is_empty();
+    let account = outcome.to_final_account(Ending::Finished);
+    let is_partial = outcome.run.unreadable > 0 || !account.is_whole();
     report
         .unknown
         .extend(is_partial.then(|| "a log could not be read; `mcpp logs` shows the reason".to_owned()));
@@ -122,7 +125,7 @@ async fn analyze(args: &PerformanceArgs) -> CommandResult {
         DeploymentFormat::Json => to_json(&to_output(&seen, &report)),
         DeploymentFormat::Text => to_text(&seen, &report, terminal_width()),
     });
-    Ok(if is_partial { FAILED } else { code })
+    Ok(code.max(account.exit_code()))
 }
 
 /// Reads the samples of `chosen`, oldest first. Two pipelines may have recorded the same minute.

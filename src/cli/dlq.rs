@@ -12,6 +12,7 @@ use crate::config::Interval;
 use crate::config::flag_sources::FlagSources;
 use crate::engine::RecordFilter;
 use crate::engine::dlq_replay::{Replay, ReplayCounts, ReplayError, matches_filter};
+use crate::engine::exit_code::{Ending, FinalAccount, Shortfall};
 use crate::output::dead_letter::files::{self, StoredLetter};
 use crate::plan::{CheckOptions, Plan};
 use crate::sorting::SharedSort as _;
@@ -19,7 +20,7 @@ use crate::telemetry::error_chain;
 use crate::text::human::READABLE_ALIASES;
 
 use super::{
-    CommandError, CommandResult, DONE, FAILED, UNDELIVERED, USAGE, diagnostics, fail, print, signals, usage,
+    CommandError, CommandResult, DONE, UNDELIVERED, USAGE, diagnostics, fail, print, signals, usage,
 };
 use locations::{
     DataDirFlag, DlqDirectory, DlqScope, directories, directory_of, load, report_io_error, warn_if_none,
@@ -284,11 +285,10 @@ fn replay(args: &DlqReplayArgs) -> CommandResult {
 
     let ReplayCounts { delivered, rejected, left, unsendable } = replay.counts;
     let code = print(&format!("{delivered} delivered, {rejected} rejected again, {left} not sent\n"));
-    Ok(match (left, rejected + unsendable) {
-        (0, 0) => code,
-        (0, _) => FAILED,
-        _ => UNDELIVERED,
-    })
+    let mut account = FinalAccount::new(Ending::Finished);
+    account.add_if(left > 0, Shortfall::Undelivered);
+    account.add_if(rejected + unsendable > 0, Shortfall::Loss);
+    Ok(code.max(account.exit_code()))
 }
 
 fn purge(args: &DlqPurgeArgs) -> CommandResult {

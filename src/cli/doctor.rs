@@ -13,8 +13,9 @@ use super::engine_flags;
 use super::inputs::targets::{describe_misses, explain_paths};
 use super::inputs::{InputFlags, InputReader, one_host};
 use super::terminal::{ColorFlag, has_colour};
-use super::{CommandError, CommandResult, DONE, INTERRUPTED, fail, print, print_notice, usage};
+use super::{CommandError, CommandResult, fail, print, print_notice, usage};
 use crate::coverage::Evidence;
+use crate::engine::exit_code::{Ending, FinalAccount};
 use crate::engine_watch::ProbeSettings;
 use crate::event::time_resolution::DefaultZone;
 use crate::event::{Nanos, SECOND, unix_now};
@@ -116,11 +117,11 @@ pub fn run(args: &DoctorArgs) -> CommandResult {
 
     let mut reports = Vec::new();
     let mut layouts = Layouts::default();
-    let mut code = DONE;
+    let mut account = FinalAccount::new(Ending::Finished);
     if arguments.has_recordings() {
-        (reports, layouts, code) = diagnose_recordings(flags, &arguments, period)?;
-        if code == INTERRUPTED || !flags.names_deployments(&arguments) {
-            return show(args, &reports, &layouts, code);
+        (reports, layouts, account) = diagnose_recordings(flags, &arguments, period)?;
+        if account.ending == Ending::Interrupted || !flags.names_deployments(&arguments) {
+            return show(args, &reports, &layouts, account.exit_code());
         }
     }
     engine_flags::block_on(async {
@@ -128,13 +129,17 @@ pub fn run(args: &DoctorArgs) -> CommandResult {
         let engine =
             flags.engine.list().await.map_err(|error| explain_paths(error, &arguments.targets))?.remove(0);
         let backend = engine.backend().expect("the only engine has answered");
-        reports.extend(diagnose_deployments(args, &arguments.targets, period, &engine, backend).await?);
+        reports.extend(
+            diagnose_deployments(args, &arguments.targets, period, &engine, backend, &mut account).await?,
+        );
         if !args.fix && !args.shows_summary(&arguments, &reports) {
-            return show(args, &reports, &layouts, code);
+            return show(args, &reports, &layouts, account.exit_code());
         }
 
         let summary = Summary::collect(&reports, &engine, backend).await?;
-        if args.fix { summary.write_fixes() } else { Ok(print(&summary.to_text(has_colour(args.color)))) }
+        let code =
+            if args.fix { summary.write_fixes()? } else { print(&summary.to_text(has_colour(args.color))) };
+        Ok(code.max(account.exit_code()))
     })
 }
 
@@ -157,12 +162,12 @@ fn show(args: &DoctorArgs, reports: &[DoctorReport], layouts: &Layouts, code: u8
 }
 
 /// Reads files or standard input. Each file, or each deployment that its lines name, gets a report. Input without
-/// records gets one too. Also returns the exit code.
+/// records gets one too. Also returns the account of the read.
 fn diagnose_recordings(
     flags: &InputFlags,
     arguments: &Arguments,
     period: Period,
-) -> Result<(Vec<DoctorReport>, Layouts, u8), CommandError> {
+) -> Result<(Vec<DoctorReport>, Layouts, FinalAccount), CommandError> {
     let flags = InputFlags { selection: SelectionFlags::default(), ..flags.clone() };
     let arguments = Arguments { targets: Vec::new(), ..arguments.clone() };
     let name = if arguments.has_stdin { "stdin".to_owned() } else { flags.describe(&arguments) };
@@ -170,7 +175,7 @@ fn diagnose_recordings(
     let sink = EvidenceSink::default();
     let request =
         flags.request("doctor", &arguments, period)?.within(period).reads_all_parts().reduce(sink.clone());
-    let (outcome, code) = InputReader::new()?.read(&flags, flags.check(request)?)?;
+    let (outcome, account) = InputReader::new()?.read(&flags, flags.check(request)?)?;
 
     let mut found = Vec::from_iter(sink.take());
     if found.is_empty() {
@@ -182,7 +187,7 @@ fn diagnose_recordings(
         let deployment = Deployment { name: name.into(), ..Deployment::default() };
         DoctorReport::new(deployment, period.since, &evidence, &installation)
     };
-    Ok((found.into_iter().map(report).collect(), outcome.layouts(), code))
+    Ok((found.into_iter().map(report).collect(), outcome.layouts(), account))
 }
 
 /// The ids of those among `containers` that are labelled as MCP servers or look like one.
@@ -246,6 +251,7 @@ async fn diagnose_deployments(
     period: Period,
     engine: &ListedEngine,
     backend: &SharedBackend,
+    account: &mut FinalAccount,
 ) -> Result<Vec<DoctorReport>, CommandError> {
     let mut chosen = select(args, targets, engine, backend).await?;
     let likely = likely_servers(backend, &chosen).await;
@@ -278,9 +284,14 @@ async fn diagnose_deployments(
             break;
         }
         let ids: Vec<_> = silent.iter().map(|(one, ..)| one.row_id()).collect();
-        let found =
-            evidence::read(&args.input, &engine.choice, &ids, Period { since: Some(since), ..period })
-                .await?;
+        let found = evidence::read(
+            &args.input,
+            &engine.choice,
+            &ids,
+            Period { since: Some(since), ..period },
+            account,
+        )
+        .await?;
         for (one, start, evidence) in silent {
             (*start, *evidence) = (since, found.get(one.row_id().as_str()).copied().unwrap_or_default());
         }

@@ -11,9 +11,8 @@ use super::deployments::selection::SelectionFlags;
 use super::deployments::view_selection::Audience;
 use super::engine_flags::BackendFlags;
 use super::run_report::{explain_empty_period, report};
-use super::{
-    CommandError, DONE, FAILED, INTERRUPTED, diagnostics, fail, print_notice, progress, signals, usage,
-};
+use super::{CommandError, INTERRUPTED, diagnostics, fail, print_notice, progress, signals, usage};
+use crate::engine::exit_code::{Ending, FinalAccount};
 use crate::event::envelope::EnvelopeFields;
 use crate::event::time_resolution::DefaultZone;
 use crate::event::{HOUR, Nanos};
@@ -22,7 +21,7 @@ use crate::platform::desktop::{DesktopClient, DesktopLogs, UserFolders};
 use crate::reading::arguments::{Arguments, Subject};
 use crate::reading::inputs::{Input, Inputs, LineOptions};
 use crate::reading::s3::ObjectNeed;
-use crate::reading::{Completeness, Extent, LogRequest, Period, PlannedRead, ReadOptions, ReadOutcome};
+use crate::reading::{Extent, LogRequest, Period, PlannedRead, ReadOptions, ReadOutcome};
 use crate::telemetry::{Progress, error_chain};
 
 mod archives;
@@ -310,10 +309,19 @@ impl InputFlags {
         arguments: &Arguments,
         period: Period,
     ) -> Result<LogRequest, CommandError> {
+        Ok(self.to_request(self.resolve_for_report(arguments, period)?, command, period))
+    }
+
+    /// Resolves the inputs of a command that reduces logs to a result.
+    pub(super) fn resolve_for_report(
+        &self,
+        arguments: &Arguments,
+        period: Period,
+    ) -> Result<Inputs, CommandError> {
         if !self.names_recordings(arguments) && !self.names_deployments(arguments) {
             return Err(usage("nothing to read; name a file, a directory or a deployment, or use --all"));
         }
-        Ok(self.to_request(self.resolve(arguments, period, &InputUse::REPORT)?, command, period))
+        self.resolve(arguments, period, &InputUse::REPORT)
     }
 
     /// Like [`InputFlags::request`], for resolved inputs.
@@ -362,13 +370,18 @@ impl InputReader {
         Ok(InputReader { caught: signals::listen(stop.clone(), INTERRUPTED)?, stop })
     }
 
-    /// Runs a read of the inputs in `flags`. Also returns [`DONE`]; [`FAILED`] if an input was not read to its end; or
-    /// [`INTERRUPTED`].
+    /// The ending of the reads so far.
+    pub(super) fn ending(&self) -> Ending {
+        if self.caught.any() { Ending::Interrupted } else { Ending::Finished }
+    }
+
+    /// Runs a read of the inputs in `flags`. Fails if it is not whole and has no record, because its result would
+    /// show unknown counts as 0.
     pub(super) fn read(
         &self,
         flags: &InputFlags,
         read: PlannedRead,
-    ) -> Result<(ReadOutcome, u8), CommandError> {
+    ) -> Result<(ReadOutcome, FinalAccount), CommandError> {
         let has_deployments = read.reads_deployments();
         let progress = Arc::new(Progress::default());
         let bar = (!flags.quiet).then(|| progress::show(vec![progress.clone()]));
@@ -377,19 +390,18 @@ impl InputReader {
         drop(bar);
         let outcome = result.map_err(|error| fail(&error_chain(&error)))?;
 
-        let mut code = INTERRUPTED;
-        if !self.caught.any() {
+        let account = outcome.to_final_account(self.ending());
+        if account.ending == Ending::Finished {
             if !has_deployments {
                 explain_empty_period(&outcome.progress, flags.since.as_deref(), flags.until.as_deref());
             }
             report(&outcome.run);
-            code = if outcome.completeness() == Completeness::Whole { DONE } else { FAILED };
-        }
-        if code == FAILED && outcome.is_empty() {
-            return Err(CommandError::reported(FAILED));
+            if !account.is_whole() && outcome.is_empty() {
+                return Err(CommandError::reported(account.exit_code()));
+            }
         }
 
         outcome.notes().iter().for_each(|note| print_notice(note));
-        Ok((outcome, code))
+        Ok((outcome, account))
     }
 }

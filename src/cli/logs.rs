@@ -13,22 +13,20 @@ use tokio::sync::watch;
 use super::deployments::view_selection::Audience;
 use super::inputs::targets::waiting_message;
 use super::inputs::{InputFlags, InputUse};
-use super::run_report::{explain_empty_period, report};
+use super::run_report::{explain_empty_period, report, report_obstacles};
 use super::terminal::ColorFlag;
-use super::{
-    CommandError, CommandResult, DONE, FAILED, INTERRUPTED, MATCHED, fail, print_notice, progress, signals,
-    usage,
-};
+use super::{CommandError, CommandResult, INTERRUPTED, fail, print_notice, progress, signals, usage};
 use crate::config::flag_sources::{Condition, FlagSources};
 use crate::config::units::Interval;
 use crate::config::{Diags, Settings};
-use crate::engine::input_watch::WatchedFilter;
+use crate::engine::exit_code::{Ending, Shortfall};
+use crate::engine::input_watch::{UnseenSignal, WatchedFilter};
 use crate::event::field::is_about_calls;
 use crate::event::{Field, Level, Nanos, time, unix_now};
 use crate::expr::{Expr, fields_of};
 use crate::reading::arguments::Subject;
 use crate::reading::inputs::Inputs;
-use crate::reading::{Completeness, Extent, LINES, LogRequest, Period, ReadOptions, ReadOutcome, SinkErrors};
+use crate::reading::{Extent, LINES, LogRequest, Period, ReadOptions, ReadOutcome, SinkErrors};
 use crate::stages::filter::Filter;
 use crate::telemetry::{Progress, error_chain};
 use crate::wording::count;
@@ -156,10 +154,11 @@ pub struct LogsArgs {
     #[arg(long, value_name = "DURATION", default_value = REORDER, hide_short_help = true)]
     pub reorder: String,
     /// Exit with 4 if any record of the selected targets and period matches this expression; with --follow, exit
-    /// immediately. Matches are shown in addition to the filtered records, or alone if there is no filter.
+    /// immediately. Exit with 1 if the logs cannot answer it. Matches are shown in addition to the filtered records, or
+    /// alone if there is no filter.
     #[arg(long, value_name = "EXPR")]
     pub fail_on: Option<String>,
-    /// Exit with 1 if any input is unreadable, not only if all are.
+    /// Also exit with 1 if no container matches or one keeps no log, and if a followed input was unreadable.
     #[arg(long)]
     pub strict: bool,
 }
@@ -329,9 +328,21 @@ impl LogsArgs {
         self.input.inputs.iter().chain(&self.input.file).any(|input| input == "-")
     }
 
-    /// Whether the exit code must show that an input was not read.
+    /// Whether the exit code must show that there was nothing to read, or that a follower has missed something.
     fn is_check(&self) -> bool {
         self.strict || self.fail_on.is_some()
+    }
+
+    /// A follower without an end is a service, for which SIGTERM or a closed pipe is the usual way to stop.
+    fn ending(&self, caught: &signals::CaughtSignal) -> Ending {
+        let is_service = self.follow && self.input.until.is_none();
+        if is_service && !caught.interrupted() {
+            Ending::of_service(self.is_check())
+        } else if caught.any() {
+            Ending::Interrupted
+        } else {
+            Ending::Finished
+        }
     }
 
     fn audience(&self) -> Audience {
@@ -628,7 +639,7 @@ fn show(args: &LogsArgs, inputs: Inputs, period: Period, env: LogsEnvironment) -
     let flags = &args.input;
     let host_names = inputs.host_names();
     let waiting = waiting_message(flags.selection.all || flags.inputs.is_empty(), &inputs.targets());
-    let request = args.to_request(inputs, period, env).map_err(|message| usage(&message))?;
+    let request = args.to_request(inputs.clone(), period, env).map_err(|message| usage(&message))?;
 
     let stop = watch::Sender::new(false);
     let progress = Arc::new(Progress::default());
@@ -649,7 +660,8 @@ fn show(args: &LogsArgs, inputs: Inputs, period: Period, env: LogsEnvironment) -
     let screen =
         (args.follow && !flags.quiet).then(|| follow_status::start(progress.clone(), OUTPUT, waiting));
     let drain_notice = (args.to.is_some() && !flags.quiet).then(|| forward::announce_drain(caught.clone()));
-    stop_when_done(args, period, &progress, &stop);
+    let last_faults = until::LastFaults::default();
+    stop_when_done(args, period, &progress, &stop, &last_faults);
 
     // Any text may be piped in to be shown or searched. Only these flags depend on its format.
     let needs_format = [&args.level, &flags.where_, &args.fail_on, &flags.since, &flags.until]
@@ -685,32 +697,47 @@ fn show(args: &LogsArgs, inputs: Inputs, period: Period, env: LogsEnvironment) -
     if env.terminal && !args.follow {
         explain_output(args, env, &outcome);
     }
-    if caught.interrupted() {
-        // Console output needs no summary, but undelivered `--to` events must be reported.
-        if args.to.is_some() {
-            report(&outcome.run);
-        }
-        return Ok(INTERRUPTED);
+
+    let mut account = outcome.to_final_account(args.ending(&caught));
+    // Console output needs no summary after Ctrl-C, but undelivered `--to` events must be reported.
+    if !caught.interrupted() || args.to.is_some() {
+        report(&outcome.run);
+    }
+    if account.ending == Ending::Interrupted {
+        return Ok(account.exit_code());
     }
 
-    report(&outcome.run);
-    Ok(match outcome.completeness() {
-        Completeness::Failed => FAILED,
-        _ if fail_on::has_matched(&outcome.run.branches) => MATCHED,
-        Completeness::Damaged if !args.follow => FAILED,
-        Completeness::Damaged | Completeness::LacksInput if args.is_check() => FAILED,
-        _ if args.follow && has_deployments && fail_on::has_followed_nothing(&outcome.progress) => {
-            return Err(fail("--fail-on cannot pass, because no selected container ran"));
+    for fault in last_faults.get().into_iter().flatten() {
+        print_notice(&format!(
+            "{} could not read at the end of the period: {}",
+            fault.component, fault.reason
+        ));
+        account.add(Shortfall::Loss);
+    }
+    // Only its retry timeout stops a read for `--to`, and the rest of the input is then unread.
+    account.add_if(args.to.is_some() && !args.follow && *stop.borrow(), Shortfall::Failure);
+    account.add_if(args.strict && outcome.progress.read.without_log.get() > 0, Shortfall::Loss);
+    account.has_match = fail_on::has_matched(&outcome.run.branches);
+    if args.fail_on.is_some() && !account.has_match {
+        stop.send_replace(false);
+        let mut obstacles = outcome.gate_obstacles();
+        obstacles.extend(UnseenSignal::describe_all(&outcome.unseen_signals(inputs, period, &stop)));
+        if args.follow && has_deployments && fail_on::has_followed_nothing(&outcome.progress) {
+            obstacles.push("no selected container ran".to_owned());
         }
-        _ if !outcome.doubts_about_check().is_empty() => {
-            return Err(fail("--fail-on cannot pass, because a record that was not understood may match"));
-        }
-        _ => DONE,
-    })
+        report_obstacles("--fail-on", &obstacles, &mut account);
+    }
+    Ok(account.exit_code())
 }
 
 /// Starts the watchers that set `stop` before the end of the input.
-fn stop_when_done(args: &LogsArgs, period: Period, progress: &Arc<Progress>, stop: &watch::Sender<bool>) {
+fn stop_when_done(
+    args: &LogsArgs,
+    period: Period,
+    progress: &Arc<Progress>,
+    stop: &watch::Sender<bool>,
+    last_faults: &until::LastFaults,
+) {
     if args.to.is_some() && !args.follow {
         forward::stop_after_retry_timeout(&args.retry_for, progress.clone(), stop.clone());
     }
@@ -718,7 +745,7 @@ fn stop_when_done(args: &LogsArgs, period: Period, progress: &Arc<Progress>, sto
         fail_on::stop_on_match(progress.clone(), stop.clone());
     }
     if let Some(end) = args.ends_at(period) {
-        until::stop_after(end, progress.clone(), stop.clone());
+        until::stop_after(end, progress.clone(), stop.clone(), last_faults.clone());
     }
     // A closed stdout must not cut a `--fail-on` check short.
     if (args.follow || args.is_piped()) && args.writes_to_stdout() && args.fail_on.is_none() {

@@ -13,9 +13,9 @@ use clap::{Args, ValueEnum};
 use super::engine_flags;
 use super::inputs::targets::{describe_misses, explain_paths};
 use super::inputs::{InputFlags, InputReader, one_host};
-use super::run_report::report;
+use super::run_report::report_watcher;
 use super::status::parse_interval;
-use super::{CommandResult, DONE, FAILED, deployments, fail, print, print_notice, usage};
+use super::{CommandResult, deployments, fail, print, print_notice, usage};
 use crate::config::units;
 use crate::engine_watch::ProbeSettings;
 use crate::event::unix_now;
@@ -146,7 +146,7 @@ fn show_recordings(args: &MetricsArgs, arguments: &Arguments, period: Period) ->
 
     let last = LastMetrics::default();
     let request = flags.request("metrics", arguments, period)?.within(period).count_tools(&last);
-    let (outcome, code) = InputReader::new()?.read(flags, flags.check(request)?)?;
+    let (outcome, account) = InputReader::new()?.read(flags, flags.check(request)?)?;
 
     let mut counted = last.snapshot();
     let carriers = outcome.carriers();
@@ -157,10 +157,10 @@ fn show_recordings(args: &MetricsArgs, arguments: &Arguments, period: Period) ->
     let servers = tools.to_deployments();
     let rows = servers.iter().map(|deployment| MetricsRow { deployment, health: None });
     let text = MetricsView { rows: rows.collect(), tools }.render(args.format(), || counted.clone());
-    if code != DONE {
+    if !account.is_whole() {
         print_notice("the counts are partial: not all of the input was read");
     }
-    Ok(print(&text).max(code))
+    Ok(print(&text).max(account.exit_code()))
 }
 
 async fn serve(args: &MetricsArgs, period: Period, listen: SocketAddr) -> CommandResult {
@@ -188,7 +188,7 @@ async fn serve(args: &MetricsArgs, period: Period, listen: SocketAddr) -> Comman
         probes,
         notify: print_notice,
     };
-    Ok(report(&exporter.serve(&existing).await?).min(FAILED))
+    Ok(report_watcher(&exporter.serve(&existing).await?))
 }
 
 async fn show(args: &MetricsArgs, period: Period) -> CommandResult {
@@ -222,7 +222,7 @@ async fn show(args: &MetricsArgs, period: Period) -> CommandResult {
         }
         all
     });
-    Ok(print(&text).max(calls.code))
+    Ok(print(&text).max(calls.account.exit_code()))
 }
 
 /// Parses a listen address: an IP address or host name with a port, or a port alone.

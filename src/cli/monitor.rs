@@ -15,7 +15,7 @@ use super::alert_files::{AlertFiles, counting_plan};
 use super::deployments::hints::explain_selection;
 use super::deployments::selection::SelectionFlags;
 use super::engine_flags::BackendFlags;
-use super::run_report::report;
+use super::run_report::report_watcher;
 use super::signals::{self, RunSignal};
 use super::timeline::TimelineFormat;
 use super::{CommandError, CommandResult, FAILED, fail, in_background, required_data_dir, web};
@@ -174,7 +174,7 @@ impl MonitorArgs {
             }
         }
         match outcome.recv() {
-            Ok(Ok(Ok(outcome))) => Ok((report(&outcome).min(FAILED), next)),
+            Ok(Ok(Ok(outcome))) => Ok((report_watcher(&outcome), next)),
             Ok(Ok(Err(error))) => Err(fail(&error_chain(&error))),
             _ => Err(fail("the pipeline panicked")),
         }

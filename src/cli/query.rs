@@ -7,8 +7,9 @@ use clap::Args;
 use super::inputs::{InputFlags, InputReader};
 use super::logs::stdout_closed::stop_when_closed;
 use super::terminal::terminal_width;
-use super::{CommandError, CommandResult, DONE, INTERRUPTED, USAGE, diagnostics, fail, print_notice};
+use super::{CommandError, CommandResult, USAGE, diagnostics, fail, print_notice};
 use crate::analyze::query::{Query, QueryError, QueryFormat};
+use crate::engine::exit_code::Ending;
 use crate::event::unix_now;
 use crate::reading::arguments::Subject;
 use crate::stages::watch::remove_guesses;
@@ -57,11 +58,13 @@ pub fn run(args: &QueryArgs) -> CommandResult {
     let reader = InputReader::new()?;
     stop_when_closed(reader.stop.clone());
     let run = query.start(period, Box::new(io::stdout()), terminal_width(), reader.stop.clone());
-    let (outcome, code) = reader.read(&args.input, args.input.check(run.attach(request))?)?;
+    let (outcome, account) = reader.read(&args.input, args.input.check(run.attach(request))?)?;
 
     match run.print_result() {
         Ok(notes) => notes.to_texts().for_each(|note| print_notice(&note)),
-        Err(QueryError::Write(error)) if error.kind() == io::ErrorKind::BrokenPipe => return Ok(code),
+        Err(QueryError::Write(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
+            return Ok(account.exit_code());
+        }
         Err(error) => return Err(fail(&error.to_string())),
     }
     if outcome.gaps() > 0 {
@@ -70,10 +73,10 @@ pub fn run(args: &QueryArgs) -> CommandResult {
             outcome.gaps()
         ));
     }
-    match code {
-        DONE => {}
-        INTERRUPTED => print_notice("interrupted: the result is partial"),
-        _ => print_notice("the result is partial: not all of the input was read"),
+    if account.ending == Ending::Interrupted {
+        print_notice("interrupted: the result is partial");
+    } else if !account.is_whole() {
+        print_notice("the result is partial: not all of the input was read");
     }
-    Ok(code)
+    Ok(account.exit_code())
 }

@@ -30,8 +30,9 @@ Examples:
   mcpp run pipeline.yaml --dry-run --once
   mcpp run            (reads ./mcpp.yaml, else /etc/mcpp/*.yaml)
 
-SIGTERM and Ctrl-C deliver what was written and exit 0, or 3 if events remain undelivered; a second signal exits
-immediately. Set `final_stop` in a sidecar that has no next start.
+A run that ends by itself exits with 1 if records were lost, and with 3 if events remain undelivered or in a spool.
+SIGTERM and Ctrl-C deliver what was written and exit 0 (130 with --once), or 3 if events remain undelivered; a second
+signal exits immediately. Set `final_stop` in a sidecar that has no next start.
 SIGHUP reloads the files: if they are valid, the running pipelines drain and the new ones start.";
 
 /// Arguments of `mcpp run`.
@@ -41,7 +42,7 @@ pub struct RunArgs {
     /// Pipeline files. Default: ./mcpp.yaml, else /etc/mcpp/*.yaml.
     #[arg(value_name = "FILE")]
     pub files: Vec<PathBuf>,
-    /// Read the existing input, then exit; resumes only with --data-dir.
+    /// Read the existing input, then exit, with 0 only if all of it was delivered; resumes only with --data-dir.
     #[arg(long)]
     pub once: bool,
     /// Print the events instead of sending them, and save no state.
@@ -54,7 +55,7 @@ pub struct RunArgs {
     /// Serve /healthz, /readyz and /metrics on this address, overriding `api:` in the files.
     #[arg(long, value_name = "ADDRESS")]
     pub api: Option<SocketAddr>,
-    /// Exit with 1 if records are lost or become dead letters, and with 3 if --once leaves events in a spool.
+    /// Exit with 1 after a signal too, if records were lost or became dead letters.
     #[arg(long)]
     pub strict: bool,
 }
@@ -76,7 +77,7 @@ pub fn run(args: &RunArgs) -> CommandResult {
         signal_sender: sender,
         running: RunningPipelines::default(),
         served: Vec::new(),
-        strict_code: 0,
+        has_losses: false,
     };
     let mut current = starter.start(plans)?;
     // The configuration before the last SIGHUP, restored if the new one fails to start.
@@ -96,9 +97,9 @@ pub fn run(args: &RunArgs) -> CommandResult {
                 }
                 let finished = starter.finish(current);
                 if finished.all_started || previous.is_none() {
-                    return Ok(starter.exit_code(finished.code));
+                    return Ok(starter.exit_code(finished.account));
                 }
-                Err(CommandError::reported(finished.code))
+                Err(CommandError::reported(finished.account.exit_code()))
             }
             // A shutdown may send both SIGTERM and SIGHUP, in either order.
             Ok(RunSignal::Reload) if stopping => continue,
@@ -112,7 +113,8 @@ pub fn run(args: &RunArgs) -> CommandResult {
                 };
                 print_notice("SIGHUP: the new file is valid; draining the running pipelines");
                 current.stop();
-                let code = starter.finish(current).code;
+                let account = starter.finish(current).account;
+                let code = account.exit_code();
                 // Drain the channel: `Ended` from the old pipelines must not apply to the new ones.
                 let mut reload_again = false;
                 for signal in Vec::from_iter(receiver.try_iter()) {
@@ -123,7 +125,7 @@ pub fn run(args: &RunArgs) -> CommandResult {
                         {
                             starter.signal_sender.send(signal).expect("this function has the receiver");
                         }
-                        RunSignal::Stop(_) => return Ok(starter.exit_code(code)),
+                        RunSignal::Stop(_) => return Ok(starter.exit_code(account)),
                         RunSignal::Reload => reload_again = true,
                         RunSignal::Ended => {}
                     }

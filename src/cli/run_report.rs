@@ -4,12 +4,14 @@ use std::path::PathBuf;
 
 use chrono::{TimeZone as _, Utc};
 
-use super::{DONE, FAILED, UNDELIVERED, print_notice};
+use super::print_notice;
+use crate::engine::exit_code::{Ending, FinalAccount, Shortfall};
 use crate::engine::{Leftover, RunOutcome};
 use crate::event::MINUTE;
 use crate::monitor::command_flags::data_dir_flag;
+use crate::reading::ReadOutcome;
 use crate::telemetry::Progress;
-use crate::telemetry::account::{Account, Component, LossCause};
+use crate::telemetry::account::{Account, LossCause};
 
 /// The location of a pipeline's dead letters.
 #[derive(Clone, Debug)]
@@ -42,11 +44,35 @@ pub(super) fn explain_empty_period(progress: &Progress, since: Option<&str>, unt
     }
 }
 
-/// Reports the outcome of a run without a data directory and returns the exit code.
-pub(super) fn report(outcome: &RunOutcome) -> u8 {
-    let code = report_with(outcome, None);
+/// Reports the outcome of a run without a data directory.
+pub(super) fn report(outcome: &RunOutcome) {
+    report_problems(outcome, None);
     report_leftovers(&outcome.leftovers, outcome.is_final);
-    code
+}
+
+/// Reports the outcome of a service that only watches logs, and returns its exit code.
+pub(super) fn report_watcher(outcome: &RunOutcome) -> u8 {
+    report(outcome);
+    outcome.to_final_account(Ending::Stopped).without_next_run().exit_code()
+}
+
+/// Prints what a read lacks, for a command that hides the warnings of its sources.
+pub(super) fn report_missing_records(outcome: &ReadOutcome) {
+    outcome.losses(|_| true).iter().for_each(|loss| print_notice(loss));
+    if outcome.gaps() > 0 {
+        print_notice(&format!(
+            "gaps in the logs: {}; their records are missing from the result",
+            outcome.gaps()
+        ));
+    }
+}
+
+/// Prints why the gate of `flag` could not judge its input, and records that.
+pub(super) fn report_obstacles(flag: &str, obstacles: &[String], account: &mut FinalAccount) {
+    for obstacle in obstacles {
+        print_notice(&format!("{flag} cannot pass, because {obstacle}"));
+        account.add(Shortfall::Unjudged);
+    }
 }
 
 /// Prints a run's last message, if it has left anything behind.
@@ -66,8 +92,8 @@ pub(super) fn report_leftovers(leftovers: &[Leftover], is_final: bool) {
     print_notice(&format!("stopped with {list}{outlook}"));
 }
 
-/// Reports the outcome of a run except for its leftovers, with the command that shows its dead letters. Returns the exit code.
-pub(super) fn report_with(outcome: &RunOutcome, store: Option<&DlqLocation>) -> u8 {
+/// Reports the outcome of a run except for its leftovers, with the command that shows its dead letters.
+pub(super) fn report_problems(outcome: &RunOutcome, store: Option<&DlqLocation>) {
     for failed in &outcome.failed {
         print_notice(failed);
     }
@@ -95,32 +121,15 @@ pub(super) fn report_with(outcome: &RunOutcome, store: Option<&DlqLocation>) -> 
     for line in dead_letter_lines(outcome, store) {
         print_notice(&line);
     }
-    // Events for a closed pipe do not count as undelivered.
-    if outcome.undelivered > 0 && !outcome.closed || outcome.is_final && !outcome.leftovers.is_empty() {
-        return UNDELIVERED;
-    }
-    if !outcome.failed.is_empty() || outcome.dead_letters_lost {
-        return FAILED;
-    }
-    DONE
 }
 
-/// Prints the losses of an ended pipeline, except for the dead letters, which [`report_with`] covers.
+/// Prints the losses of an ended pipeline, except for the dead letters, which [`report_problems`] covers.
 pub(super) fn report_losses(account: &Account) {
     for loss in account.losses.iter().filter(|loss| !matches!(loss.cause, LossCause::DeadLetters(_))) {
         print_notice(&loss.to_string());
     }
-}
-
-/// The exit code of `--strict` for an ended pipeline. A service may leave events for its next start, but a job may not.
-pub(super) fn strict_code(account: &Account, once: bool) -> u8 {
-    let has_failing_sink = account.faults.iter().any(|fault| matches!(fault.component, Component::Sink(_)));
-    if once && account.waiting > 0 {
-        UNDELIVERED
-    } else if account.has_losses() || once && has_failing_sink {
-        FAILED
-    } else {
-        DONE
+    if account.dropped > 0 {
+        print_notice(&format!("events that a full spool dropped: {}", account.dropped));
     }
 }
 

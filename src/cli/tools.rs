@@ -9,6 +9,7 @@ use clap::Args;
 use serde_json::Value;
 
 use crate::activity::tool_lists::estimated_tokens;
+use crate::engine::exit_code::{Ending, FinalAccount, Shortfall};
 use crate::platform::mcp::ToolInfo;
 use crate::sorting::IntoMap as _;
 use crate::text::human;
@@ -21,7 +22,7 @@ use super::engine_flags::{self, BackendFlags};
 use super::server_flags::{FoundServer, ServerFlags, usage_lines};
 use super::status::parse_interval;
 use super::terminal::terminal_width;
-use super::{CommandResult, DONE, MATCHED, print};
+use super::{CommandResult, DONE, print};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -88,7 +89,10 @@ async fn list_tools(args: &ToolsArgs) -> CommandResult {
         DeploymentFormat::Json => to_json(&saved::to_output(&differences)),
         DeploymentFormat::Text => saved::to_text(&differences, path),
     });
-    Ok(if code == DONE && !differences.is_empty() { MATCHED } else { code })
+    let mut account = FinalAccount::new(Ending::Finished);
+    account.has_match = !differences.is_empty();
+    account.add_if(code != DONE, Shortfall::Failure);
+    Ok(account.exit_code())
 }
 
 fn to_output(FoundServer { name, url, offer, .. }: &FoundServer, size: u64) -> impl serde::Serialize {

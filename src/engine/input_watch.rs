@@ -1,25 +1,31 @@
 //! Notices the logs that `parse` has not understood, the records that it may have misread, and the fields that no
-//! record has. Each would look like health.
+//! record has. Each would look like health, and may keep a gate from judging its input.
 
 mod banner;
 mod doubt;
 mod error_mark;
+mod gate_calls;
+mod gate_fields;
 mod level_evidence;
+mod name_likeness;
 mod row_account;
 mod tally;
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::event::{Batch, Identity, NO_TIME, Row};
+use crate::event::{Batch, Field, Identity, NO_TIME, Row, RowFlags};
 use crate::input::decode::UnwrappedPrefix;
 use crate::masking::mask_log_text;
 use crate::stages::watch::StepWatch;
-use crate::telemetry::Progress;
+use crate::telemetry::{Counter, Progress};
 use crate::text::human::blank_controls;
 use crate::text::human::{bytes, clean};
 use crate::wording::count;
 use banner::BannerSigns;
+use gate_calls::CallWatch;
+pub use gate_calls::UnseenSignal;
+use gate_fields::FieldWatch;
 pub use row_account::RowAccount;
 use row_account::RowTotals;
 use tally::Tally;
@@ -38,6 +44,10 @@ pub struct InputWatch {
     steps: StepWatch,
     seen: Mutex<Seen>,
     tally: Tally,
+    gate_fields: FieldWatch,
+    gate_calls: CallWatch,
+    /// The cut lines of exports, counted only for a gate.
+    damaged: Counter,
 }
 
 #[derive(Debug, Default)]
@@ -63,7 +73,14 @@ struct LogSample {
 impl InputWatch {
     /// Watches for all that could change the answer to a question.
     pub fn new(question: Question, steps: StepWatch) -> InputWatch {
-        InputWatch { steps, seen: Mutex::default(), tally: Tally::new(question) }
+        InputWatch {
+            steps,
+            seen: Mutex::default(),
+            gate_fields: question.check.as_ref().map(FieldWatch::new).unwrap_or_default(),
+            gate_calls: question.check.as_ref().map(CallWatch::new).unwrap_or_default(),
+            damaged: Counter::new(),
+            tally: Tally::new(question),
+        }
     }
 
     fn lock(&self) -> MutexGuard<'_, Seen> {
@@ -75,6 +92,12 @@ impl InputWatch {
             progress.note_layout(&batch.partition.name, layout);
         }
         self.tally.observe(batch);
+        if self.tally.check().is_some() {
+            self.gate_fields.observe(batch);
+            self.gate_calls.observe(batch);
+            self.damaged
+                .add(batch.alive().filter(|at| batch.rows[*at].flags.has(RowFlags::DAMAGED)).count() as u64);
+        }
         if !self.tally.is_live() {
             self.observe_format(batch);
         }
@@ -159,6 +182,35 @@ impl InputWatch {
     /// Whether a record that was not understood may meet the question's check.
     pub fn doubts_check(&self) -> bool {
         self.tally.affects_check()
+    }
+
+    /// The reasons in the records why the question's check may have missed one, each with its remedy.
+    pub fn gate_obstacles(&self) -> Vec<String> {
+        let mut obstacles = self.gate_fields.obstacles();
+        if self.doubts_check() {
+            obstacles.push("a record that was not understood may match".to_owned());
+        }
+        if self.damaged.get() > 0 {
+            obstacles
+                .push(format!("an export has {}; export it again", count(self.damaged.get(), "cut line")));
+        }
+        obstacles
+    }
+
+    /// Whether the question's check reads the text of records.
+    pub fn gate_reads_text(&self) -> bool {
+        let names = self.tally.check().into_iter().flat_map(|check| check.field_names());
+        names.map(|(name, _)| Field::named(name)).any(|field| field.is_pattern() || field == Field::MESSAGE)
+    }
+
+    /// The signals of calls that the question's check needs and a server's log has not shown.
+    pub fn unseen_signals(&self) -> Vec<UnseenSignal> {
+        self.gate_calls.unseen()
+    }
+
+    /// Accepts the signals that the same servers have shown in another read.
+    pub fn add_call_evidence(&self, other: &InputWatch) {
+        self.gate_calls.add_evidence(&other.gate_calls);
     }
 
     /// The number of records that have the pattern of the question's filter only in other fields.

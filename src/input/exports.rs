@@ -201,6 +201,7 @@ impl Export {
         read?;
         let omissions = conversion.omissions();
         progress.incomplete_exports.add((!omissions.is_empty()).into());
+        progress.paged_exports.add(conversion.lacks_records().into());
         for warning in omissions.into_iter().chain(conversion.warnings()) {
             tracing::warn!("{name}, an export of {}: {warning}", self.form.name);
         }
@@ -243,7 +244,6 @@ impl<R: Read, W: Write> Read for FlushingReader<'_, '_, R, W> {
 
 fn report_damage(name: &str, error: &io::Error, progress: &Progress) {
     progress.read.failed.add(1);
-    progress.read.damaged.add(1);
     let help = if error.kind() == io::ErrorKind::StorageFull {
         "; set TMPDIR to a directory with more room"
     } else {

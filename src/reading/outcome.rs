@@ -4,22 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
 
 use crate::engine::RunOutcome;
+use crate::engine::exit_code::{Ending, FinalAccount, Shortfall};
 use crate::engine::input_watch::{InputWatch, RowAccount};
 use crate::telemetry::Progress;
 use crate::wording::count;
-
-/// How much of its inputs a read has processed, best first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Completeness {
-    /// Every input was read to its end.
-    Whole,
-    /// A log or a container engine was not readable.
-    LacksInput,
-    /// A compressed file or an export is cut or corrupt.
-    Damaged,
-    /// A source or sink has failed, or records could not be processed.
-    Failed,
-}
 
 /// How a read has ended.
 pub struct ReadOutcome {
@@ -32,19 +20,20 @@ pub struct ReadOutcome {
 }
 
 impl ReadOutcome {
-    /// Judges the read.
-    pub fn completeness(&self) -> Completeness {
-        let run = &self.run;
-        // Events for a closed pipe are not missed.
-        if !run.failed.is_empty() || run.dead_letters_lost || run.undelivered > 0 && !run.closed {
-            Completeness::Failed
-        } else if run.damaged > 0 {
-            Completeness::Damaged
-        } else if run.unreadable > 0 || self.unreachable_engines > 0 {
-            Completeness::LacksInput
-        } else {
-            Completeness::Whole
+    /// The account of the read.
+    pub fn to_final_account(&self, ending: Ending) -> FinalAccount {
+        let mut account = self.run.to_final_account(ending).without_next_run();
+        account.add_if(self.unreachable_engines > 0, Shortfall::Loss);
+        account
+    }
+
+    /// Like [`ReadOutcome::to_final_account`], for a view that shows each of its `containers` without a log as
+    /// unknown. Its answer is whole even if none has one.
+    pub fn to_account_of_view(&self, containers: usize) -> FinalAccount {
+        if self.progress.read.without_log.get() >= containers as u64 {
+            return FinalAccount::new(Ending::Finished);
         }
+        self.to_final_account(Ending::Finished)
     }
 
     /// Whether no record was read. After a loss, a result would then show an unknown count as 0.

@@ -320,13 +320,9 @@ impl LogRequest {
     /// Checks the pipeline, and attaches the caller's own stage and sinks.
     pub fn check(self) -> Result<PlannedRead, LogReadError> {
         let listed = self.stage_list().len();
-        let checked = Plan::from_flags_in(
-            &self.dir,
-            self.command,
-            &self.pipeline,
-            self.flags,
-            &CheckOptions::default(),
-        );
+        let options =
+            CheckOptions { pushdown: !self.context.question.needs_all_records(), ..CheckOptions::default() };
+        let checked = Plan::from_flags_in(&self.dir, self.command, &self.pipeline, self.flags, &options);
         let Some(mut plan) = checked.plan else {
             return Err(LogReadError::Invalid(Box::new(checked.report)));
         };

@@ -7,7 +7,7 @@
 //! The plan lets each stage list its steps ([`StepList`]). The stage shows them its events ([`Steps`], [`LeftoverWatch`]),
 //! and the engine asks the [`StepWatch`] for the warnings.
 
-mod leaves;
+pub(crate) mod leaves;
 mod leftovers;
 mod probe;
 mod step;

@@ -1,4 +1,4 @@
-//! Judges whether a pipeline's data flows. `/readyz`, `--strict`, the status line, the metrics, the dashboard and
+//! Judges whether a pipeline's data flows. `/readyz`, the exit code, the status line, the metrics, the dashboard and
 //! `mcpp_blind` all show this one answer.
 //!
 //! * Every record is stored, waiting, dropped as configured, or lost.
@@ -59,6 +59,8 @@ pub enum LossCause {
     DroppedDatagrams,
     /// Files and container logs that could not be read completely.
     UnreadableLogs,
+    /// Containers whose log driver keeps no readable log. mcpp has lost nothing of them.
+    ContainersWithoutLog,
     /// Events that the named sink has made dead letters.
     DeadLetters(String),
     /// Events in corrupt or removed files of the named sink's spool.
@@ -82,6 +84,7 @@ impl fmt::Display for Loss {
             LossCause::SuspectedGaps => write!(f, "{SUSPECTED_GAPS}: {count}"),
             LossCause::DroppedDatagrams => write!(f, "datagrams that the kernel dropped: {count}"),
             LossCause::UnreadableLogs => write!(f, "logs that could not be read completely: {count}"),
+            LossCause::ContainersWithoutLog => write!(f, "containers without a readable log: {count}"),
             LossCause::DeadLetters(sink) => write!(f, "dead letters of sink {sink}: {count}"),
             LossCause::CorruptSpool(sink) => {
                 write!(f, "events lost in the damaged spool of sink {sink}: {count}")
@@ -99,6 +102,8 @@ pub struct Account {
     pub losses: Vec<Loss>,
     /// Events that are neither stored nor lost yet, summed over the sinks.
     pub waiting: u64,
+    /// Events that full spools have dropped, as they are configured to.
+    pub dropped: u64,
     /// Whether a suspected gap is a [`GapCause::LostPosition`], which is rarely empty.
     has_lost_position: bool,
 }
@@ -111,7 +116,9 @@ impl Account {
 
     /// Whether records are known or very likely to be lost.
     pub fn has_losses(&self) -> bool {
-        self.has_lost_position || self.losses.iter().any(|loss| loss.cause != LossCause::SuspectedGaps)
+        let is_mention =
+            |loss: &Loss| matches!(loss.cause, LossCause::SuspectedGaps | LossCause::ContainersWithoutLog);
+        self.has_lost_position || !self.losses.iter().all(is_mention)
     }
 
     /// The fault of a component.
@@ -135,6 +142,7 @@ impl Account {
         self.faults
             .extend(health.fault(now).map(|(impact, failing)| Fault::new(component, impact, failing, now)));
         self.add_loss(LossCause::CorruptSpool(name.to_owned()), health.spool_lost.get());
+        self.dropped += health.spool_dropped.get();
     }
 
     fn add_loss(&mut self, cause: LossCause, count: u64) {
@@ -181,10 +189,10 @@ impl Progress {
         account.add_loss(LossCause::Gaps, confirmed);
         account.add_loss(LossCause::DroppedDatagrams, self.read.dropped_datagrams.get());
         account.add_loss(LossCause::SuspectedGaps, suspected);
-        account.add_loss(
-            LossCause::UnreadableLogs,
-            self.read.failed.get().saturating_sub(self.read.recovered.get()),
-        );
+        let without_log = self.read.without_log.get();
+        let unreadable = self.read.failed.get().saturating_sub(self.read.recovered.get() + without_log);
+        account.add_loss(LossCause::UnreadableLogs, unreadable);
+        account.add_loss(LossCause::ContainersWithoutLog, without_log);
         account
     }
 }

@@ -49,8 +49,10 @@ pub struct ReadCounters {
     pub failed: Counter,
     /// Those of them that could be read later.
     pub recovered: Counter,
-    /// Those of them that are compressed, and cut or corrupt.
-    pub damaged: Counter,
+    /// Those of them that are containers whose log driver keeps no readable log.
+    pub without_log: Counter,
+    /// Sources that read to an end, and have a target or a selection without any container.
+    pub unmatched: Counter,
     /// Renamed files that were drained before their successor.
     pub rotations: Counter,
     /// Times that data was deleted before it could be read.

@@ -229,21 +229,6 @@ fn run_once(dir: &Path, sink: &Value) -> Mcpp {
 }
 
 #[test]
-fn a_strict_job_fails_while_its_events_are_spooled() {
-    let dir = test_dir();
-    write_file(dir.path(), "in.log", "INFO one\n");
-    let down = MockServer::start(|_| HttpReply::status(503));
-    let sink = json!({ "http": { "url": down.url() }, "spool": true });
-
-    run_once(dir.path(), &sink).output().assert_code(0);
-    run_once(dir.path(), &sink)
-        .args(["--strict"])
-        .output()
-        .assert_code(3)
-        .assert_stderr_contains("in the spool");
-}
-
-#[test]
 fn a_destination_that_rejects_everything_is_paused_at_the_limit_of_dead_letters() {
     let dir = test_dir();
     write_file(dir.path(), "in.log", (0..2000).map(|n| format!("INFO {n}\n")).collect::<String>());
@@ -255,14 +240,14 @@ fn a_destination_that_rejects_everything_is_paused_at_the_limit_of_dead_letters(
     // The limit has been reached before, so the result does not depend on when mcpp measures.
     write_file(&data, "p/dead-letters/out.ndjson.1", "\n".repeat(2000));
 
-    let paused = run_once(dir.path(), &sink).output().assert_code(0);
+    let paused = run_once(dir.path(), &sink).output().assert_code(3);
     paused.assert_stderr_contains("every event is rejected, and the dead letters have reached 1");
     let letters = read_dead_letters(&data, "out").len();
     assert!((1..=100).contains(&letters), "{letters}");
     assert_eq!(spooled(&data), 2000 - letters as u64);
 
     write_file(dir.path(), "repaired", "");
-    run_once(dir.path(), &sink).args(["--strict"]).output().assert_code(0);
+    run_once(dir.path(), &sink).output().assert_code(0);
     assert_eq!((spooled(&data), read_dead_letters(&data, "out").len()), (0, letters));
 }
 

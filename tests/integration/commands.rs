@@ -276,7 +276,7 @@ fn remainder_of_a_renamed_log_is_read_once() {
     assert_eq!(run().assert_code(0).text(), "one\n");
     crate::harness::append(&log, "two\n");
     std::fs::rename(&log, dir.path().join("app.log.1")).unwrap();
-    assert_eq!(run().assert_code(0).text(), "two\n");
+    assert_eq!(run().assert_code(1).assert_stderr_contains("no such file").text(), "two\n");
 }
 
 #[test]
@@ -462,14 +462,11 @@ fn non_file_input_reports_its_type() {
     assert_eq!(logs(&[&directory]).assert_code(0).text(), "INFO one\n");
     assert_eq!(logs(&[&none]).assert_code(1).stderr, format!("mcpp: source input: no such file: {none}\n"));
     let some =
-        logs(&[&none, &there]).assert_code(0).assert_stderr_contains(&format!("WARN no such file: {none}\n"));
+        logs(&[&none, &there]).assert_code(1).assert_stderr_contains(&format!("WARN no such file: {none}\n"));
     assert_eq!(some.text(), "INFO one\n");
     let pattern = dir.path().join("*.none").display().to_string();
     for (missing, why) in [(&none, "no such file"), (&pattern, "no file matches")] {
-        assert_eq!(
-            logs(&[&there, missing, "--strict"]).assert_code(1).assert_stderr_contains(why).text(),
-            "INFO one\n"
-        );
+        assert_eq!(logs(&[&there, missing]).assert_code(1).assert_stderr_contains(why).text(), "INFO one\n");
     }
 }
 
@@ -805,7 +802,7 @@ fn run_and_check_warn_about_missing_containers() {
     mcpp(["check", &file("[web, gone]")]).output().assert_code(0).assert_no_stderr();
     let done = mcpp(["check", "--format", "json", &file("[web, gihtub]")]).output().assert_code(0);
     assert_eq!(done.json_document()["files"][0]["findings"][0]["message"], expected);
-    mcpp(["run", "--once", &file("[gihtub]")]).output().assert_code(0).assert_stderr_contains(expected);
+    mcpp(["run", "--once", &file("[gihtub]")]).output().assert_code(1).assert_stderr_contains(expected);
     // An unreachable container engine is reported only with `--connect`.
     let text = "sources: { in: { docker: { host: 'unix:///nonexistent/engine.sock' } } }\nsinks: { out: { blackhole: {} } }\n";
     let away = write_file(dir.path(), "away.yaml", text);

@@ -423,13 +423,14 @@ fn run(kind: Kind, plan: Plan) -> Option<RunOutcome> {
     );
     let pipeline = write_file(dir.path(), "pipeline.yaml", pipeline);
     let command = mcpp(["run", "--once", &pipeline, "--data-dir"]).args([dir.path().join("data")]);
-    let done = command.output().assert_code(0);
+    let done = command.output();
     let requests = (server.requests)();
     let mut sent = BTreeMap::new();
     for message in requests.iter().flat_map(|(_, messages)| messages) {
         *sent.entry(message.clone()).or_insert(0) += 1;
     }
     let dead = crate::harness::read_dead_letters(&dir.path().join("data"), "out");
+    let done = done.assert_code(i32::from(!dead.is_empty()));
     let of_dead = dead.iter().map(|letter| export::message(&letter["event"]));
     let all: BTreeSet<&str> = sent.keys().map(String::as_str).chain(of_dead).collect();
     assert_eq!(all.len(), 5, "{}: {all:?}", kind.name);
@@ -490,8 +491,9 @@ fn dead_letter_is_replayed_unchanged() {
                 server.sink
             );
             let pipeline = write_file(dir.path(), "pipeline.yaml", pipeline);
+            let code = i32::from(command[0] == "run");
             let command = mcpp(command).args([&pipeline, "--data-dir"]).args([dir.path().join("data")]);
-            command.output().assert_code(0);
+            command.output().assert_code(code);
             server
         };
         let refusing = send(&["run", "--once"], |_, messages| per_event(messages, |_| EventResult::Refused));

@@ -108,7 +108,7 @@ fn only_documents_that_violate_the_mapping_become_dead_letters() {
         assert_eq!(status, 200, "{output}");
         write_file(dir.path(), "in.log", codes());
         let settings = format!("endpoints: ['{}'], index: '{}'", search.url(), indices.name);
-        run(dir.path(), &pipeline(dir.path(), &settings, "")).args(["--once"]).output().assert_code(0);
+        run(dir.path(), &pipeline(dir.path(), &settings, "")).args(["--once"]).output().assert_code(1);
         let bad: BTreeSet<usize> = (0..1000).filter(|n| n % 100 == 42).collect();
         let stored = numbers(&search.documents(&indices.name));
         assert_eq!(stored, (0..1000).filter(|n| !bad.contains(n)).collect());

@@ -416,10 +416,15 @@ fn a_check_passes_no_error_that_a_layout_could_hide() {
         (harmless(shipped) + &late("info", r#"{"level":50,"msg":"cu"#), 1),
         (log_of("2026-03-10T03:00:{N}Z node-7 shop: #033[31mLEVEL#033[0m stored"), 1),
         (log_of(r#"{"time":17731116{N},"msg":"output:\nLEVEL down"}"#), 1),
-        (log_of(call) + &call.replace("{N}", "20").replace(":12}", r#":"9,500.0"}"#), 1),
     ] {
         println!("{log}");
-        run_on(&log, &["logs", "--fail-on", "level >= ERROR or tool.duration > 5s"]).assert_code(code);
+        run_on(&log, &["logs", "--fail-on", "level >= ERROR"]).assert_code(code);
+    }
+
+    let odd = log_of(call) + &call.replace("{N}", "20").replace(":12}", r#":"9,500.0"}"#);
+    for gate in [["logs", "--fail-on", "tool.duration > 5s"], ["analyze", "--assert", "max < 5s"]] {
+        run_on(&log_of(call), &gate).assert_code(0);
+        run_on(&odd, &gate).assert_code(1);
     }
 
     let page = format!(r#"{{"items":[{}],"has_more":true}}"#, list(log_of(record)));

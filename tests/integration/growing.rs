@@ -147,7 +147,7 @@ fn half_copied_gz_is_read_to_its_last_complete_line_and_resumed() {
         run.command()
             .args(["--once"])
             .output()
-            .assert_code(0)
+            .assert_code(1)
             .assert_stderr_contains("compressed file is incomplete");
         let first = run.numbers();
         assert!(first.len() > 1000 && first.len() < 29_000, "{}", first.len());

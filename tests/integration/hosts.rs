@@ -35,9 +35,8 @@ fn logs_of_two_engines_merge_in_time_order() {
     assert_eq!(logs(&["--format=json", "--tail=1"]).output().messages(), ["second"]);
 
     let gone = format!("--host={}/gone.sock", dir.path().display());
-    let partial = logs(&[&gone]).output().assert_code(0).assert_stderr_contains("gone.sock");
+    let partial = logs(&[&gone]).output().assert_code(1).assert_stderr_contains("gone.sock");
     assert!(partial.text().contains(&format!("{name}@b")), "{}", partial.text());
-    logs(&[&gone, "--strict"]).output().assert_code(1);
     let following = logs(&[&gone, "--follow"]).start();
     wait_until("both logs", || {
         ["first", "second"].iter().all(|line| following.stdout_so_far().contains(line))

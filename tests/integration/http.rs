@@ -109,7 +109,7 @@ fn rejected_event_is_a_dead_letter_with_the_server_message() {
         test_dir(),
     );
     run(dir.path(), &format!("http: {{ url: '{}' }}", web.url()))
-        .assert_code(0)
+        .assert_code(1)
         .assert_stderr_contains("1 events are dead letters");
     let letters = crate::harness::read_dead_letters(&dir.path().join("data"), "out");
     assert_eq!(letters.len(), 1);
@@ -187,7 +187,7 @@ fn a_409_to_a_repeated_request_means_that_it_is_in_progress() {
     }
     // A 409 to a first attempt is a rejection.
     let (web, dir) = (scripted_server(move |_, _| conflict("exists")), test_dir());
-    run(dir.path(), &format!("http: {{ url: '{}' }}{QUICK}", web.url())).assert_code(0);
+    run(dir.path(), &format!("http: {{ url: '{}' }}{QUICK}", web.url())).assert_code(1);
     let letters = crate::harness::read_dead_letters(&dir.path().join("data"), "out");
     assert_eq!((letters.len(), &letters[0]["status"]), (3, &409.into()));
 }
@@ -227,7 +227,7 @@ fn secrets_echoed_by_a_server_reach_no_file_or_message() {
         .env("PLACE", "place-of-secrets")
         .env("TEAM", "t3am")
         .output()
-        .assert_code(0);
+        .assert_code(1);
     let received = web.requests();
     assert!(
         received[0].path.starts_with("/place-of-secrets/") && received[0].path.ends_with("?sig=sigs"),
@@ -437,7 +437,9 @@ fn forward(dir: &Path, lines: &str, stages: &serde_json::Value, http: &serde_jso
     let sources = json!({ "in": { "file": { "paths": ["in.log"] } } });
     let pipeline = json!({ "sources": sources, "stages": stages, "sinks": { "out": { "http": http } } });
     write_file(dir, "p.yaml", pipeline.to_string());
-    mcpp(["run", "--once", "p.yaml", "--data-dir", "data"]).current_dir(dir).output().assert_code(0)
+    let done = mcpp(["run", "--once", "p.yaml", "--data-dir", "data"]).current_dir(dir).output();
+    let has_rejected = done.stderr.contains("are dead letters");
+    done.assert_code(has_rejected.into())
 }
 
 #[test]

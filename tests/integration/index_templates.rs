@@ -22,7 +22,8 @@ fn forward(dir: &Path, url: &str, mut settings: Value) -> ProcessOutput {
         r#"{"time":"2026-01-27T16:47:30Z","msg":"one","user":{"id":7}}"#.to_owned() + "\n",
     );
     write_file(dir, "p.yaml", pipeline.to_string());
-    mcpp(["run", "p.yaml", "--once", "--data-dir=data"]).current_dir(dir).output().assert_code(0)
+    let done = mcpp(["run", "p.yaml", "--once", "--data-dir=data"]).current_dir(dir).output();
+    done.assert_code(if spooled(&dir.join("data")) > 0 { 3 } else { 0 })
 }
 
 fn put(search: &Search, path: &str, body: &Value) {

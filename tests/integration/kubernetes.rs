@@ -282,7 +282,7 @@ fn a_refusal_costs_only_what_it_concerns() {
             .contains("2/2 ready")
     );
     run(&[("/log", 403)], "logs prod/github").assert_code(1).assert_stderr_contains("missing permission");
-    let rest = run(&[(STAGING, 500)], "logs github --strict --format raw").assert_code(1);
+    let rest = run(&[(STAGING, 500)], "logs github --format raw").assert_code(1);
     assert_eq!(rest.assert_stderr_contains("cannot read the log of staging/").text().lines().count(), 2);
 }
 
@@ -380,12 +380,10 @@ fn the_source_resumes_and_reports_a_rotation() {
     write_file(cluster.dir.path(), "pods.yaml", &pipeline);
     let run = |text: String| {
         cluster.objects().logs.insert(format!("{PROD}/server"), text);
-        cluster
-            .mcpp("run pods.yaml --once --data-dir data")
-            .output()
-            .assert_code(0)
-            .stderr
-            .contains("rotated away")
+        let done = cluster.mcpp("run pods.yaml --once --data-dir data").output();
+        let has_gap = done.stderr.contains("rotated away");
+        done.assert_code(has_gap.into());
+        has_gap
     };
     assert_eq!(
         [log(1, &["a", "b"]), log(1, &["a", "b", "c"]), log(9, &["z"])].map(run),
@@ -394,10 +392,6 @@ fn the_source_resumes_and_reports_a_rotation() {
     let events = export::read(&cluster.dir.path().join("out.json"));
     assert_eq!(Vec::from_iter(events.iter().map(export::message)), ["a", "b", "c", "z"]);
     assert_eq!([&events[0]["namespace"], &events[0]["pod"], &events[0]["node"]], ["prod", PROD, "node-1"]);
-
-    cluster.objects().logs.insert(format!("{PROD}/server"), log(20, &["later"]));
-    let strict = cluster.mcpp("run pods.yaml --once --strict --data-dir data").output();
-    strict.assert_code(1).assert_stderr_contains("records may be missing");
 }
 
 #[test]
@@ -662,17 +656,19 @@ fn start_now_keeps_its_time_for_a_quiet_pod_and_reads_a_new_one_whole() {
 fn start_now_reports_rotations_from_its_time_on() {
     let cluster = with_start_now();
     let now = || mcpp::event::time::to_rfc3339(mcpp::event::unix_now());
-    let warnings = || cluster.mcpp("run pods.yaml --once --data-dir data").output().assert_code(0).stderr;
+    let warnings =
+        |code| cluster.mcpp("run pods.yaml --once --data-dir data").output().assert_code(code).stderr;
     let rotate =
         |name: &str| cluster.objects().logs.insert(format!("{name}/server"), format!("{} kept\n", now()));
     add_pod(&cluster, "quiet", "2020-01-01T00:00:00Z");
-    assert!(!warnings().contains("rotated"));
+    assert!(!warnings(0).contains("rotated"));
     add_pod(&cluster, "unseen", &now());
     // Long enough for a rotation to be possible.
     std::thread::sleep(std::time::Duration::from_secs(6));
-    for name in ["unseen", "quiet"] {
+    // Only a lost position is a loss that fails a job.
+    for (name, code) in [("unseen", 0), ("quiet", 1)] {
         rotate(name);
-        let text = warnings();
+        let text = warnings(code);
         assert!(text.contains(&format!("{name}/server: any lines after")), "{text}");
         assert!(!text.contains("after 2020"), "{text}");
     }
@@ -1141,6 +1137,7 @@ fn a_pipeline_says_which_name_selects_no_pod() {
         mcpp(["run", "--once", &pipeline])
             .env("KUBECONFIG", cluster.kubeconfig().to_str().unwrap())
             .output()
+            .assert_code(1)
             .assert_stderr_contains(said);
     }
 }

@@ -149,7 +149,7 @@ fn entries_too_far_behind_become_dead_letters_without_resends() {
             format!("{} INFO line {n}\n", time.to_rfc3339_opts(chrono::SecondsFormat::Secs, true))
         })
         .collect();
-    run(dir.path(), &text, &format!("url: '{}'", web.url())).assert_code(0);
+    run(dir.path(), &text, &format!("url: '{}'", web.url())).assert_code(1);
     let mut dead: Vec<String> =
         dead_letters(dir.path()).iter().map(|letter| export::message(&letter["event"]).to_owned()).collect();
     dead.sort_unstable();
@@ -181,7 +181,7 @@ fn only_the_oversized_entry_becomes_a_dead_letter() {
     let text = format!(
         "2026-01-27T16:47:30Z INFO one\n2026-01-27T16:47:31Z INFO {long}\n2026-01-27T16:47:32Z INFO three\n"
     );
-    run(dir.path(), &text, &format!("url: '{}'", web.url())).assert_code(0);
+    run(dir.path(), &text, &format!("url: '{}'", web.url())).assert_code(1);
     let letters = dead_letters(dir.path());
     assert_eq!(letters.len(), 1);
     assert_eq!((export::message(&letters[0]["event"]), &letters[0]["status"]), (&long[..], &400.into()));

@@ -165,8 +165,10 @@ struct GrpcOutcome {
 /// Sends five events to a gRPC server.
 fn send_five(respond: impl Fn(usize, &Call) -> GrpcResponse + Send + Sync + 'static) -> GrpcOutcome {
     let (grpc, dir) = (GrpcServer::start(None, respond), test_dir());
-    let done = run(dir.path(), FIVE, &format!("url: '{}', protocol: grpc", grpc.url())).assert_code(0);
-    GrpcOutcome { calls: grpc.calls(), dead: dead_letter_messages(dir.path()), stderr: done.stderr }
+    let done = run(dir.path(), FIVE, &format!("url: '{}', protocol: grpc", grpc.url()));
+    let dead = dead_letter_messages(dir.path());
+    let done = done.assert_code(i32::from(!dead.is_empty()));
+    GrpcOutcome { calls: grpc.calls(), dead, stderr: done.stderr }
 }
 
 /// Fails the first request and asserts that all events are resent, with none lost or rejected.
@@ -220,7 +222,7 @@ fn partial_success_is_reported_and_never_retried() {
         let answer = refuses(http_records(received).len()).encode_to_vec();
         Web1::Full(200, vec![("Content-Type", "application/x-protobuf".to_owned())], answer)
     });
-    let done = run(dir.path(), FIVE, &format!("url: '{}'", web.url())).assert_code(0);
+    let done = run(dir.path(), FIVE, &format!("url: '{}'", web.url())).assert_code(1);
     let received = web.requests();
     check(
         dir.path(),
@@ -230,7 +232,7 @@ fn partial_success_is_reported_and_never_retried() {
     );
     let dir = test_dir();
     let grpc = GrpcServer::start(None, move |_, call| GrpcResponse::Message(refuses(call.records.len())));
-    let done = run(dir.path(), FIVE, &format!("url: '{}', protocol: grpc", grpc.url())).assert_code(0);
+    let done = run(dir.path(), FIVE, &format!("url: '{}', protocol: grpc", grpc.url())).assert_code(1);
     let calls = grpc.calls();
     check(dir.path(), done, calls.len(), calls.iter().map(|call| call.records.len()).sum());
 }
@@ -238,7 +240,7 @@ fn partial_success_is_reported_and_never_retried() {
 #[test]
 fn dead_letter_of_http_is_replayed_over_grpc() {
     let (refuses, dir) = (MockServer::start(|_| Web1::Full(400, vec![], b"no".to_vec())), test_dir());
-    run(dir.path(), LINES, &format!("url: '{}', {MORE}", refuses.url())).assert_code(0);
+    run(dir.path(), LINES, &format!("url: '{}', {MORE}", refuses.url())).assert_code(1);
     assert_eq!(dead_letters(dir.path()).len(), 4);
     let takes = GrpcServer::start(None, |_, _| GrpcResponse::ok());
     let pipeline = std::fs::read_to_string(dir.path().join("pipeline.yaml")).unwrap();
@@ -422,7 +424,7 @@ fn tool_call_becomes_a_span_with_stable_ids() {
 #[test]
 fn rejected_spans_are_dead_letters_and_other_events_are_not() {
     let (web, dir) = (MockServer::start(|_| Web1::status(400)), test_dir());
-    run(dir.path(), CALLS, &format!("url: '{}', signal: traces", web.url())).assert_code(0);
+    run(dir.path(), CALLS, &format!("url: '{}', signal: traces", web.url())).assert_code(1);
     let mut dead = dead_letters(dir.path());
     dead.sort_by_key(|letter| letter["event"]["timestamp"].as_str().unwrap().to_owned());
     assert_eq!(dead.len(), 4);

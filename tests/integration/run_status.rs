@@ -33,9 +33,9 @@ fn a_run_that_leaves_dead_letters_ends_with_the_command_that_shows_them() {
         mcpp(["run", "--once", &file, "--data-dir", "it's here"]).current_dir(dir.path())
     };
     // Another pipeline also has dead letters for a sink of this name.
-    run("other").output().assert_code(0);
+    run("other").output().assert_code(1);
     let done =
-        run("mine").output().assert_code(0).assert_stderr_contains("sink out: 2 events are dead letters");
+        run("mine").output().assert_code(1).assert_stderr_contains("sink out: 2 events are dead letters");
     let command = done.stderr.lines().find_map(|line| line.split_once("show them with: ")).unwrap().1;
     let elsewhere = test_dir();
     let shown = in_a_shell(command, elsewhere.path());
@@ -46,14 +46,8 @@ fn a_run_that_leaves_dead_letters_ends_with_the_command_that_shows_them() {
     letters.sort();
     assert_eq!(letters, ["three bad", "two bad"], "{command}");
 
-    run("strict")
-        .args(["--strict"])
-        .output()
-        .assert_code(1)
-        .assert_stderr_contains("2 events are dead letters");
-    run("variable").env("MCPP_STRICT", "yes").output().assert_code(1);
     // Nothing new is read, so the dead letters are from the previous run.
-    run("strict").args(["--strict"]).output().assert_code(0);
+    run("mine").output().assert_code(0);
 }
 
 /// A process with stdout and stderr redirected to files; killed on drop.

@@ -121,7 +121,7 @@ fn secret_that_is_a_whole_body_value_or_in_a_whole_url_is_no_template() {
     const SECRET: &str = "front{message}back9";
     let (web, dir) = (MockServer::start(|_| HttpReply::status(400)), test_dir());
     let send = |sink: &str, value: &str| {
-        let done = run(dir.path(), sink, value).assert_code(0);
+        let done = run(dir.path(), sink, value).assert_code(1);
         let shown =
             fs::read_to_string(dir.path().join("data/app/dead-letters/out.ndjson")).unwrap() + &done.stderr;
         assert!(!shown.contains("front") && !shown.contains("back9"), "{shown}");

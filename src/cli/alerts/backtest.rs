@@ -11,7 +11,8 @@ use crate::alerts::config::{AlertsConfig, AlertsDocument};
 use crate::cli::alert_files::AlertFiles;
 use crate::cli::inputs::{InputFlags, InputReader};
 use crate::cli::timeline::{Timeline, TimelineFormat};
-use crate::cli::{CommandError, CommandResult, DONE, fail, print_notice};
+use crate::cli::{CommandError, CommandResult, fail, print_notice};
+use crate::engine::exit_code::FinalAccount;
 use crate::event::time_resolution::DefaultZone;
 use crate::event::unix_now;
 use crate::lexer::json::members;
@@ -91,7 +92,7 @@ fn is_record(text: &str) -> bool {
 pub(super) fn run(args: &BacktestArgs) -> CommandResult {
     let (paths, input) = args.split();
     let config = args.files.with(&paths).load()?;
-    let (recording, code) = read_recording(&input, &config)?;
+    let (recording, account) = read_recording(&input, &config)?;
     let timeline =
         Timeline { format: args.format, zone: input.shown_zone().unwrap_or(DefaultZone::Fixed(0)) };
 
@@ -118,21 +119,24 @@ pub(super) fn run(args: &BacktestArgs) -> CommandResult {
     let (start, end, left) =
         (timeline.show(summary.span.0), timeline.show(summary.span.1), summary.still_firing);
     print_notice(&format!("{start} to {end}: {fired} fired, {left} still firing, {messages} would be sent"));
-    if code != DONE {
+    if !account.is_whole() {
         print_notice("the result is partial: not all of the input was read");
     }
-    Ok(code)
+    Ok(account.exit_code())
 }
 
-/// Counts the logs for the rules. Also returns the exit code.
-fn read_recording(input: &InputFlags, config: &AlertsConfig) -> Result<(LogCounts, u8), CommandError> {
+/// Counts the logs for the rules. Also returns the account of the read.
+fn read_recording(
+    input: &InputFlags,
+    config: &AlertsConfig,
+) -> Result<(LogCounts, FinalAccount), CommandError> {
     let period = input.period(unix_now())?;
     let request = input.request("alerts", &input.arguments(Subject::Files), period)?;
     let request = request.within(period).reads_all_parts().reads_fields(config.record_fields());
     let mut read = input.check(request.sink("unused", json!({ "blackhole": {} })))?;
     read.plan.branches.clear();
     let handoff = read.plan.add_alerts(config.clone(), true).handoff;
-    let (_, code) = InputReader::new()?.read(input, read)?;
+    let (_, account) = InputReader::new()?.read(input, read)?;
 
     let recording = handoff.take_recording();
     if recording.dropped > 0 {
@@ -145,5 +149,5 @@ fn read_recording(input: &InputFlags, config: &AlertsConfig) -> Result<(LogCount
             recording.untimed
         ));
     }
-    Ok((recording, code))
+    Ok((recording, account))
 }

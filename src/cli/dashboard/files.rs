@@ -6,6 +6,7 @@ use clap::Args;
 
 use crate::cli::inputs::{InputFlags, InputReader, InputUse, LineFlags};
 use crate::cli::{CommandError, INTERRUPTED, usage};
+use crate::engine::exit_code::Ending;
 use crate::event::unix_now;
 use crate::reading::arguments::Subject;
 use crate::web::{Recording, Survey};
@@ -58,7 +59,7 @@ pub(super) fn open(flags: &InputFlags) -> Result<Recording, CommandError> {
     let survey = Survey::default();
     let request = flags.to_request(inputs.clone(), "dashboard", period).within(period).reduce(survey.clone());
     match InputReader::new()?.read(flags, flags.check(request)?)? {
-        (_, INTERRUPTED) => Err(CommandError::reported(INTERRUPTED)),
+        (_, account) if account.ending == Ending::Interrupted => Err(CommandError::reported(INTERRUPTED)),
         (outcome, _) => Ok(Recording::new(flags.describe(&arguments), inputs, period, &survey, &outcome)),
     }
 }

@@ -7,8 +7,9 @@ use std::path::PathBuf;
 
 use super::MetricsArgs;
 use crate::checkpoint::locations::{data_dir, pipeline_dirs};
-use crate::cli::run_report::report;
-use crate::cli::{CommandError, DONE, FAILED, existing_data_dir, print_notice};
+use crate::cli::run_report::report_missing_records;
+use crate::cli::{CommandError, existing_data_dir, print_notice};
+use crate::engine::exit_code::{Ending, FinalAccount};
 use crate::event::pod::scoped_name;
 use crate::event::time;
 use crate::fleet::tool_counts::{SavedCounts, source_settings};
@@ -23,8 +24,8 @@ use crate::reading::{LastMetrics, Period};
 pub(super) struct CountedCalls {
     /// The output of the `metrics` stage.
     pub(super) counted: MetricsSnapshot,
-    /// Exit code; non-zero if reading the logs failed.
-    pub(super) code: u8,
+    /// The account of the read of the logs.
+    pub(super) account: FinalAccount,
 }
 
 /// The directories of the pipelines whose counts may be used.
@@ -53,7 +54,7 @@ pub(super) async fn count(
         one.to_origin().counted_as().is_some_and(|name| is_covered(&scoped_name(one.namespace(), name)))
     });
     uncovered.retain(|one| !one.is_stand_in());
-    let mut all = CountedCalls { counted: running.counted, code: DONE };
+    let mut all = CountedCalls { counted: running.counted, account: FinalAccount::new(Ending::Finished) };
     if !covered.is_empty() {
         let pipelines: BTreeSet<&str> = running.pipeline_by_deployment.values().map(String::as_str).collect();
         eprintln!(
@@ -70,7 +71,7 @@ pub(super) async fn count(
             family.series.retain(|one| !deployment_of(one).is_some_and(|name| is_covered(&name)));
         }
         all.counted.merge(read.counted);
-        all.code = read.code;
+        all.account = read.account;
     }
     Ok(all)
 }
@@ -88,11 +89,13 @@ async fn count_in_logs(
     let request = args.input.to_request(inputs, "metrics", period).within(Period { since: None, ..period });
     let outcome = request.count_tools(&last).read()?.outcome().await?;
     outcome.notes().iter().for_each(|note| print_notice(note));
-    let outcome = outcome.run;
 
-    let (all, unreadable) = (deployments.len() as u64, outcome.unreadable);
-    // An unreadable log makes its counts unknown; that is not a failure.
-    let code = if unreadable >= all { DONE } else { report(&outcome).min(FAILED) };
+    let account = outcome.to_account_of_view(deployments.len());
+    if !account.is_whole() {
+        report_missing_records(&outcome);
+    }
+
+    let (all, unreadable) = (deployments.len() as u64, outcome.run.unreadable);
     if unreadable < all {
         let subject = if others { format!("those of the other {all}") } else { "tool calls".to_owned() };
         eprintln!("mcpp: {subject} are counted in {}", describe_range(period));
@@ -101,7 +104,7 @@ async fn count_in_logs(
         eprintln!("mcpp: {}", unreadable_message(deployments, unreadable));
     }
     let counted = last.snapshot();
-    Ok(CountedCalls { counted, code })
+    Ok(CountedCalls { counted, account })
 }
 
 /// Builds the message for counts that are unknown because logs are unreadable.

@@ -11,6 +11,7 @@ use tokio::sync::watch;
 use crate::cli::signals::RunSignal;
 use crate::cli::timeline::TimelineFormat;
 use crate::cli::{CommandError, DONE, fail, print_notice, progress, web};
+use crate::engine::exit_code::{Ending, FinalAccount, Shortfall};
 use crate::engine::{self, EngineOptions, Leftover, RunOutcome, StartError, StopSignal};
 use crate::input::Source;
 use crate::metrics::self_metrics::ObservedPipeline;
@@ -22,7 +23,7 @@ use crate::telemetry::error_chain;
 use crate::trends::recorder::TrendRecorder;
 use crate::web::WebServer;
 
-use super::super::run_report::{DlqLocation, report_leftovers, report_losses, report_with, strict_code};
+use super::super::run_report::{DlqLocation, report_leftovers, report_losses, report_problems};
 use super::RunArgs;
 use super::api::{self, RunningPipelines};
 use super::backlog::{BacklogReport, BacklogReporter};
@@ -36,8 +37,8 @@ pub(super) struct PipelineStarter<'a> {
     pub(super) running: RunningPipelines,
     /// Addresses on which the API already listens.
     pub(super) served: Vec<std::net::SocketAddr>,
-    /// The exit code that `--strict` gives the pipelines that have ended.
-    pub(super) strict_code: u8,
+    /// Whether the pipelines that have ended, also before a reload, have lost records.
+    pub(super) has_losses: bool,
 }
 
 /// The thread of a pipeline.
@@ -47,7 +48,11 @@ type PipelineThread = JoinHandle<Result<RunOutcome, StartError>>;
 pub(super) struct ActivePipelines {
     stop: watch::Sender<bool>,
     stop_signal: Arc<OnceLock<StopSignal>>,
+    /// Whether a signal has asked for a stop or a reload.
+    is_asked_to_stop: bool,
     threads: Vec<(Option<DlqLocation>, PipelineThread)>,
+    /// Whether a sink stores events, so that it misses the rest if a closed pipe ends the run.
+    stores_events: bool,
     /// Number of pipelines that have not reported their end.
     remaining: usize,
     line: Option<progress::ProgressLine>,
@@ -62,8 +67,7 @@ pub(super) struct ActivePipelines {
 /// The combined outcome of a set of pipelines.
 #[derive(Debug)]
 pub(super) struct PipelineResults {
-    /// The exit code.
-    pub(super) code: u8,
+    pub(super) account: FinalAccount,
     /// Whether all pipelines started successfully.
     pub(super) all_started: bool,
     leftovers: Vec<Leftover>,
@@ -141,6 +145,8 @@ impl PipelineStarter<'_> {
         let status = RunStatus::start(observed.clone(), self.args.once);
         let (stop, _) = watch::channel(false);
         let stop_signal = Arc::<OnceLock<StopSignal>>::default();
+        let mut branches = plans.iter().flat_map(|plan| &plan.branches);
+        let stores_events = !self.args.dry_run && branches.any(|branch| branch.sink.stores_events());
         let mut threads = Vec::new();
         for ((plan, (observed, store)), home) in plans.into_iter().zip(observed).zip(homes) {
             let is_lossy = |source: &dyn Source| !source.resumes() && !source.acknowledges();
@@ -193,7 +199,9 @@ impl PipelineStarter<'_> {
         Ok(ActivePipelines {
             stop,
             stop_signal,
+            is_asked_to_stop: false,
             threads,
+            stores_events,
             remaining,
             line,
             backlog_reporter,
@@ -230,31 +238,52 @@ impl PipelineStarter<'_> {
     /// Waits for the pipelines to finish.
     pub(super) fn finish(&mut self, current: ActivePipelines) -> PipelineResults {
         let is_signalled = current.stop_signal.get().is_some();
-        let finished = current.finish();
+        let ending = if current.is_asked_to_stop { Ending::Stopped } else { Ending::Finished };
+        let mut finished = current.finish(ending);
         let mut has_losses = false;
         for one in self.running.read().unwrap_or_else(PoisonError::into_inner).iter() {
             let account = one.progress.to_account();
             report_losses(&account);
             has_losses |= account.has_losses();
-            self.strict_code = self.strict_code.max(strict_code(&account, self.args.once));
+            if one.progress.read.unmatched.get() > 0 {
+                print_notice(&format!(
+                    "pipeline {}: a selected container is missing; check its name and the labels",
+                    one.pipeline
+                ));
+                finished.account.add(Shortfall::Loss);
+            }
         }
+        self.has_losses |= finished.account.has(Shortfall::Loss);
 
         report_leftovers(&finished.leftovers, finished.is_final);
-        if is_signalled && finished.leftovers.is_empty() && finished.code == DONE && !has_losses {
+        if is_signalled
+            && !self.args.once
+            && finished.leftovers.is_empty()
+            && finished.account.exit_code() == DONE
+            && !has_losses
+        {
             tracing::info!(target: "mcpp::status", "stopped with nothing left to deliver");
         }
         finished
     }
 
-    /// Returns the process exit code, given the `code` of its last pipelines.
-    pub(super) fn exit_code(&self, code: u8) -> u8 {
-        if self.args.strict { code.max(self.strict_code) } else { code }
+    /// Returns the process exit code, given the account of its last pipelines.
+    pub(super) fn exit_code(&self, mut account: FinalAccount) -> u8 {
+        account.add_if(self.has_losses, Shortfall::Loss);
+        if account.ending == Ending::Stopped && self.args.once {
+            print_notice("interrupted before the job was done; run it again");
+            account.ending = Ending::Interrupted;
+        } else if account.ending == Ending::Stopped {
+            account.ending = Ending::of_service(self.args.strict);
+        }
+        account.exit_code()
     }
 }
 
 impl ActivePipelines {
     /// Starts a graceful shutdown.
     pub(super) fn stop(&mut self) {
+        self.is_asked_to_stop = true;
         self.stop.send_replace(true);
         // Backlog progress is irrelevant during shutdown.
         self.backlog_reporter = None;
@@ -273,34 +302,47 @@ impl ActivePipelines {
     }
 
     /// Joins the pipelines and reports their outcomes.
-    fn finish(self) -> PipelineResults {
+    fn finish(self, ending: Ending) -> PipelineResults {
         let ended: Vec<_> = self.threads.into_iter().map(|(store, thread)| (store, thread.join())).collect();
         drop((self.line, self.backlog_reporter, self.status, self.recorders, self.monitors, self.dashboards));
-        let mut finished =
-            PipelineResults { code: DONE, all_started: true, leftovers: Vec::new(), is_final: false };
+        let mut finished = PipelineResults {
+            account: FinalAccount::new(ending),
+            all_started: true,
+            leftovers: Vec::new(),
+            is_final: false,
+        };
         for (store, ended) in ended {
-            let code = match ended {
+            match ended {
                 Ok(Ok(outcome)) => {
                     // A source that fails before reading anything (a port in use, for example) counts as a failed
                     // start.
                     let has_read = outcome.branches.iter().any(|(_, counters)| counters.read.get() > 0);
                     finished.all_started &=
                         !outcome.has_unstarted_source && (has_read || outcome.failed.is_empty());
-                    let code = report_with(&outcome, store.as_ref());
+                    report_problems(&outcome, store.as_ref());
+                    finished.account.merge(&outcome.to_final_account(ending));
+                    if outcome.closed && self.stores_events {
+                        print_notice(
+                            "the output was closed, so the other sinks may lack the rest of the input",
+                        );
+                        finished.account.add(Shortfall::Loss);
+                    }
                     if outcome.dead_letters_lost {
                         print_notice("to keep dead letters, set a directory with --data-dir");
                     }
                     finished.is_final |= outcome.is_final && !outcome.leftovers.is_empty();
                     finished.leftovers.extend(outcome.leftovers);
-                    code
                 }
                 Ok(Err(error)) => {
                     finished.all_started = false;
-                    fail(&error_chain(&error)).print()
+                    print_notice(&error_chain(&error));
+                    finished.account.add(Shortfall::Failure);
                 }
-                Err(_) => fail("a pipeline panicked").print(),
-            };
-            finished.code = finished.code.max(code);
+                Err(_) => {
+                    print_notice("a pipeline panicked");
+                    finished.account.add(Shortfall::Failure);
+                }
+            }
         }
         finished
     }

@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::doubt::{Doubt, Suspicion};
+use super::gate_calls::CallWatch;
+use super::gate_fields::FieldWatch;
 use super::level_evidence::LevelEvidence;
 use super::quote;
 use crate::event::field::is_about_calls;
@@ -32,6 +34,15 @@ pub struct Question {
     pub filter: Option<WatchedFilter>,
     /// Whether the read has no end, so that each doubt is logged when it first arises.
     pub is_live: bool,
+}
+
+impl Question {
+    /// Whether the check can be judged only if no prefilter hides the records that fail it.
+    pub fn needs_all_records(&self) -> bool {
+        self.check
+            .as_ref()
+            .is_some_and(|check| !FieldWatch::new(check).is_idle() || !CallWatch::new(check).is_idle())
+    }
 }
 
 /// A filter that does not search all fields.
@@ -212,6 +223,10 @@ impl Tally {
         }
     }
 
+    pub(super) fn check(&self) -> Option<&Expr> {
+        self.question.check.as_ref()
+    }
+
     pub(super) fn is_live(&self) -> bool {
         self.question.is_live
     }
@@ -275,7 +290,7 @@ fn could_meet(check: &Expr, doubt: Doubt, batch: &mut Batch, at: usize) -> bool 
 }
 
 /// The rows that have a value of their own for a field.
-fn cells_of(batch: &Batch, field: Field) -> &[(u32, Cell)] {
+pub(super) fn cells_of(batch: &Batch, field: Field) -> &[(u32, Cell)] {
     match batch.columns().iter().find(|(own, _)| *own == field) {
         Some((_, Column::Sparse(cells))) => cells,
         _ => &[],

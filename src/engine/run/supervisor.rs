@@ -168,7 +168,7 @@ impl Supervisor<'_> {
         }
         outcome.truncated = shared.progress.truncated.get() + shared.progress.read.truncated_lines.get();
         outcome.unreadable = shared.progress.read.failed.get();
-        outcome.damaged = shared.progress.read.damaged.get();
+        outcome.account = shared.progress.to_account();
         // Once the directory is unlocked, the socket belongs to the next run.
         drop(self.tap_server);
         if let Some(checkpointer) = &shared.checkpointer {

@@ -184,10 +184,15 @@ impl<'l, W: Write> Conversion<'l, W> {
         ))
     }
 
-    /// The reasons why an answer from this export is incomplete.
-    pub fn omissions(&self) -> Vec<String> {
+    /// Whether the export says that its log service has further records.
+    pub fn lacks_records(&self) -> bool {
+        self.missing_records().is_some() || self.failure.is_some()
+    }
+
+    /// How the export shows that it is one page of several.
+    fn missing_records(&self) -> Option<String> {
         let total = self.form.total.iter().find_map(|name| self.summary.get(name)?.as_number::<f64>());
-        let missing = match total.filter(|total| *total > self.records as f64) {
+        match total.filter(|total| *total > self.records as f64) {
             Some(total) => Some(format!(
                 "it has {} of the {} records found",
                 grouped(self.records),
@@ -198,9 +203,13 @@ impl<'l, W: Write> Conversion<'l, W> {
                 .incomplete
                 .find(&self.summary)
                 .map(|name| format!("`{name}` shows that it lacks records")),
-        };
+        }
+    }
+
+    /// The reasons why an answer from this export is incomplete.
+    pub fn omissions(&self) -> Vec<String> {
         let omissions = [
-            missing.map(|missing| format!("{missing}; export the other pages too")),
+            self.missing_records().map(|missing| format!("{missing}; export the other pages too")),
             self.failure.map(|name| format!("`{name}` shows that the search did not finish; repeat it")),
             (10 * self.lines < self.records).then(|| {
                 let few = if self.lines == 0 { "no" } else { "hardly any" };

@@ -394,6 +394,7 @@ impl ApiReader {
                     return self.end_removed();
                 }
                 Err(error @ ClientError::Unsupported { .. }) => {
+                    self.shared.sender.progress().read.without_log.add(1);
                     return self.give_up(error.message().unwrap_or_default().to_owned());
                 }
                 Err(error) if self.shared.once => return self.give_up(error.to_string()),

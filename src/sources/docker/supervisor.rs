@@ -551,6 +551,7 @@ impl Supervisor {
         if at_start && let Some(unmatched) = self.source.selection.unmatched(&all) {
             // A separate tracing target, so that commands that resolve targets themselves can filter it out.
             tracing::warn!(target: "mcpp::sources::docker::unmatched", "{unmatched}");
+            self.shared.sender.progress().read.unmatched.add(self.mode.once.into());
         }
         let ids: HashSet<&str> = all.iter().map(|one| one.id.as_str()).collect();
         let removed: Vec<String> =
@@ -761,7 +762,9 @@ impl Supervisor {
                 let name = known.deployment.name.clone();
                 tracing::warn!(container = %name, why, "cannot read a container's log file; skipping it");
                 known.is_unreadable = true;
-                self.shared.sender.progress().read.record_failed_container(id, &name, &why);
+                let read = &self.shared.sender.progress().read;
+                read.without_log.add(known.deployment.keeps_no_log().into());
+                read.record_failed_container(id, &name, &why);
                 self.unreadable.push(name);
             }
         }

@@ -181,6 +181,12 @@ impl GroupMember {
                 None => self.step(),
             };
         }
+        if result.is_ok()
+            && self.is_done()
+            && let Some(missing) = self.find_unavailable_topic()
+        {
+            result = Err(SourceError::Nothing(format!("kafka: {missing}; check `topics`")));
+        }
         self.report_unread();
         self.leave();
         result

@@ -248,7 +248,11 @@ impl Supervisor {
     fn warn_of_unused_names(&self, state: &ClusterState) {
         let selection = &self.source.selection;
         let all = Vec::from_iter(state.changed_after(0).map(|entry| state.to_deployment(entry)));
-        let warnings = match selection.resolve(&all) {
+        let resolved = selection.resolve(&all);
+        let has_match = resolved.as_ref().is_ok_and(|choice| all.iter().any(|one| choice.matches(one)));
+        self.shared.sender.progress().read.unmatched.add((self.shared.mode.once && !has_match).into());
+
+        let warnings = match resolved {
             Ok(_) => Vec::from_iter(selection.describe_unused_names(&all)),
             Err(misses) => Vec::from_iter(misses.iter().map(ToString::to_string)),
         };

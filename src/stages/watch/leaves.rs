@@ -7,10 +7,10 @@ use crate::expr::elements;
 const MAX_WORD_LEN: usize = 28;
 
 /// Receives a name and its value.
-pub(super) type LeafVisitor<'v> = &'v mut dyn FnMut(&[u8], Value<'_>);
+pub(crate) type LeafVisitor<'v> = &'v mut dyn FnMut(&[u8], Value<'_>);
 
 /// Visits the scalars of a record's own fields.
-pub(super) fn of_record(batch: &Batch, row: usize, visit: LeafVisitor<'_>) {
+pub(crate) fn of_record(batch: &Batch, row: usize, visit: LeafVisitor<'_>) {
     let mut name = Vec::new();
     for pair in batch.record_fields(&batch.rows[row]) {
         batch.text.plain(pair.key, &mut Vec::new()).clone_into(&mut name);
@@ -35,7 +35,7 @@ pub(super) fn of_value(name: &mut Vec<u8>, value: Value<'_>, visit: LeafVisitor<
 }
 
 /// A name from a log as a warning may show it. A key may be data, such as an address or a token, and then becomes `*`.
-pub(super) fn to_shown(name: &str) -> String {
+pub(crate) fn to_shown(name: &str) -> String {
     let is_word = |part: &str| {
         part.len() <= MAX_WORD_LEN
             && part.bytes().filter(u8::is_ascii_digit).count() <= 3

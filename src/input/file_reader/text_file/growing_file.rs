@@ -175,7 +175,6 @@ impl GrowingFile {
     fn count_damage(&self) {
         if let Some(progress) = &self.progress {
             progress.read.failed.add(1);
-            progress.read.damaged.add(1);
         }
     }
 
