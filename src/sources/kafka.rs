@@ -2,7 +2,7 @@
 //!
 //! * Any number of processes can share a group. Each partition has one consumer and is reassigned on rebalance.
 //! * Positions are the group's offsets. They follow the ack tracker: everything before them is delivered.
-//! * Records written by mcpp's own sink keep their ids, and duplicates from a restarted producer are dropped.
+//! * Records written by mcpp's own sink keep their ids, and [repeats](seen_records) from a restarted producer are dropped.
 //!
 //! [`consumer`] reads and handles rebalances; [`record_codec`] turns records into rows; [`connection`] reports
 //! outages.
@@ -35,6 +35,7 @@ mod consumer;
 mod context;
 mod offset_history;
 mod record_codec;
+mod seen_records;
 mod skipped_offsets;
 
 use connection::ConnectionStatus;

@@ -362,6 +362,33 @@ fn killed_sink_loses_nothing_and_the_source_drops_duplicates() {
     scraper.assert_balanced();
 }
 
+#[test]
+fn only_a_record_that_was_seen_is_dropped() {
+    use rdkafka::message::{Header, OwnedHeaders};
+    use rdkafka::producer::{BaseProducer, BaseRecord, Producer as _};
+
+    let cluster = MockCluster::new(1).unwrap();
+    cluster.create_topic("logs", 1, 1).unwrap();
+    let producer: BaseProducer =
+        ClientConfig::new().set("bootstrap.servers", cluster.bootstrap_servers()).create().unwrap();
+    // Two are late, three are repeats, and the last is another event with a used number.
+    for (seq, id) in [(1, 1), (4, 4), (2, 2), (4, 4), (3, 3), (1, 1), (2, 2), (4, 5)] {
+        let mut headers = OwnedHeaders::new();
+        let values = [format!("{id:032x}"), format!("{:032x}", 7), format!("{:016x}", 9), format!("{seq}.0")];
+        for (key, value) in ["mcpp-id", "mcpp-origin", "mcpp-epoch", "mcpp-seq"].into_iter().zip(&values) {
+            headers = headers.insert(Header { key, value: Some(value) });
+        }
+        let line = format!("INFO line-{id}");
+        producer.send(BaseRecord::<(), _>::to("logs").payload(&line).headers(headers)).unwrap();
+    }
+    producer.flush(Duration::from_secs(30)).unwrap();
+
+    let dir = test_dir();
+    let pipeline = from_kafka(dir.path(), &cluster.bootstrap_servers(), "logs", "group");
+    run(dir.path(), &pipeline).args(["--once"]).output().assert_code(0);
+    assert_exactly_once(&exported(dir.path()), &wanted("line", 1..6));
+}
+
 /// Kills and restarts a consumer at failpoints in the source and the engine.
 #[test]
 #[ignore = "needs kafka"]

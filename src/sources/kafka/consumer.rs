@@ -24,7 +24,8 @@ use serde_json::{Value, json};
 use super::connection::{ConnectionStatus, WARN_INTERVAL};
 use super::context::{AssignmentChange, ConsumerCallbacks, TopicPartition, assign, partition_list, unassign};
 use super::offset_history::OffsetHistory;
-use super::record_codec::{KafkaRecord, ProducerSequence, RecordDecoder, timestamp_nanos};
+use super::record_codec::{KafkaRecord, RecordDecoder, timestamp_nanos};
+use super::seen_records::fingerprint;
 use super::skipped_offsets::{SkippedOffsets, report_expired};
 use crate::event::unix_now;
 use crate::event::{EventId, FlushReason, Identity, PartitionId, SharedOrigin};
@@ -720,6 +721,9 @@ fn buffer_message(
             _ => {}
         }
     }
+    let fingerprint = origin.zip(epoch).zip(seq).and_then(|((origin, epoch), seq)| {
+        fingerprint([origin, epoch, seq, id.or(message.payload()).unwrap_or_default()])
+    });
     let text = |bytes: &[u8]| std::str::from_utf8(bytes).ok().and_then(EventId::parse);
     let id = id.and_then(text).map_or_else(
         || {
@@ -728,15 +732,11 @@ fn buffer_message(
         },
         |id| id.0,
     );
-    let number = origin
-        .zip(epoch)
-        .zip(seq)
-        .and_then(|((origin, epoch), seq)| ProducerSequence::parse(origin, epoch, seq));
     let record = KafkaRecord {
         offset,
         time: timestamp_nanos(time_ms),
         id,
-        number,
+        fingerprint,
         value: message.payload().unwrap_or_default(),
     };
     if reading.pending.is_empty() {
