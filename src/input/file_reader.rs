@@ -10,7 +10,8 @@
 //! [`file_server`] drives all partitions and [`tail`] reads one. [`text_file`] reads plain or compressed content,
 //! [`unwritten_zeros`] skips holes, and [`file_position`] defines positions. [`resume`] finds the files that follow a
 //! position, using [`rotated_files`] and, for other directories, [`known_paths`]. [`file_owners`] maps files to
-//! partitions, [`rotation`] detects replaced and removed files, and [`gaps`] reports gaps.
+//! partitions, [`rotation`] detects replaced and removed files, [`replaced_mounts`] those that a mount hides, and [`gaps`]
+//! reports gaps.
 
 mod clock;
 mod date_probes;
@@ -27,6 +28,7 @@ mod json_array;
 mod known_paths;
 mod open_file;
 mod read_plan;
+mod replaced_mounts;
 mod resume;
 pub(crate) mod rotated_files;
 mod rotation;

@@ -17,10 +17,11 @@ use super::clock::SystemClock;
 use super::descriptors::DescriptorLimits;
 use super::file_events::{DirWatcher, WakeReason, Waker};
 use super::file_target::{FileTarget, ReadOptions};
+use super::replaced_mounts::ReplacedMount;
 use super::tail::{ReadStep, Tail, TailContext, read_parts};
 use super::{dir_index, rotated_files};
 use crate::event::FlushReason;
-use crate::input::last_read::{LastRead, UnreadText};
+use crate::input::last_read::LastRead;
 use crate::input::{RunMode, Shutdown, SourceError, SourceSender};
 use crate::telemetry::account::Impact;
 use crate::telemetry::health::SourceHealth;
@@ -33,6 +34,9 @@ mod poll_schedule;
 
 /// Polling interval; not every file system delivers notifications.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How often the mounts are read. A Kubernetes node has thousands.
+const MOUNT_CHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Delay after a notification so that writes coalesce, because each batch has a fixed cost.
 const COALESCE_DELAY: Duration = Duration::from_millis(8);
@@ -157,9 +161,7 @@ pub(super) fn serve(
         discovery: Discovery::default(),
     };
     server.start(cx, from_now);
-    if server.last_read.has_begun() && server.is_stopping() {
-        server.last_read.report_unread(description, UnreadText::Unknown);
-    }
+    server.check_mounts(cx);
     let saves_empty = !cx.once && (from_now || server.tails.len() <= MAX_EMPTY_POSITIONS);
     let (mut empty, mut parts) = (Vec::new(), Vec::new());
     for (at, slot) in server.tails.iter_mut().enumerate() {
@@ -191,6 +193,7 @@ pub(super) fn serve(
     read_parts(parts, cx, &shutdown, handle);
     server.read_all(cx, handle);
     if server.last_read.has_begun() {
+        server.find_last_files(description, cx);
         server.read_rest(cx, handle);
         server.report_unread(cx);
     }
@@ -237,6 +240,8 @@ struct TailSlot {
     was_read: bool,
     /// See [`PathsProvider::is_deselected`].
     is_paused: bool,
+    /// Its path is a [`ReplacedMount`].
+    is_cut_off: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -257,6 +262,17 @@ enum SlotState {
 impl TailSlot {
     fn has_ended(&self) -> bool {
         self.state == SlotState::Ended
+    }
+
+    /// Why the log cannot be read.
+    fn failure(&self) -> Option<String> {
+        if !self.is_cut_off {
+            return self.tail.failure().map(str::to_owned);
+        }
+        Some(format!(
+            "{} is mounted as a single file and was replaced outside, so no new lines arrive; mount its folder instead",
+            self.tail.target.path.display()
+        ))
     }
 
     /// Whether to close a prepared file until it is read. Container logs stay open if possible: they may be removed
@@ -289,6 +305,7 @@ impl FileServer {
             state: SlotState::Ready,
             was_read: false,
             is_paused: false,
+            is_cut_off: false,
         });
     }
 
@@ -330,6 +347,7 @@ impl FileServer {
         let (mut concurrency, mut stalled_since) = (at_once, None);
         let mut releases = cx.sender.releases();
         let health = cx.sender.progress().sources.add_reader(cx.sender.health());
+        let mut last_mount_check = cx.clock.now();
         while !*self.shutdown.borrow() {
             releases.mark_unchanged();
             let Some(progress) = self.read_round(cx, concurrency) else { return };
@@ -355,6 +373,10 @@ impl FileServer {
             if !cx.once && now - last_poll >= POLL_INTERVAL {
                 last_poll = now;
                 self.poll(cx);
+                if now - last_mount_check >= MOUNT_CHECK_INTERVAL {
+                    last_mount_check = now;
+                    self.check_mounts(cx);
+                }
                 self.report_health(&health);
             }
             // Last, because the steps above discard the wakeup.
@@ -366,11 +388,29 @@ impl FileServer {
 
     /// Publishes why files cannot be read. While others can, the fault is partial.
     fn report_health(&self, health: &SourceHealth) {
-        let current = || self.tails.iter().map(|slot| &slot.tail).filter(|tail| !tail.is_renamed());
-        let reason = self.provider.failure().or_else(|| current().find_map(|tail| tail.failure()));
+        let current = || self.tails.iter().filter(|slot| !slot.tail.is_renamed());
+        let reason =
+            self.provider.failure().map(str::to_owned).or_else(|| current().find_map(TailSlot::failure));
         let impact =
-            if current().all(|tail| tail.failure().is_some()) { Impact::Whole } else { Impact::Partial };
-        health.set_fault(impact, reason.map(str::to_owned));
+            if current().all(|slot| slot.failure().is_some()) { Impact::Whole } else { Impact::Partial };
+        health.set_fault(impact, reason);
+    }
+
+    /// Marks the followed logs that a mount cuts off from their new file, and warns of each once.
+    fn check_mounts(&mut self, cx: &TailContext<'_>) {
+        if cx.once {
+            return;
+        }
+
+        let mounts = ReplacedMount::list();
+        for slot in self.tails.iter_mut().filter(|slot| !slot.tail.is_renamed()) {
+            let was_cut_off = slot.is_cut_off;
+            slot.is_cut_off =
+                mounts.iter().any(|mount| mount.is_at(&slot.tail.target.path, slot.tail.last_file()));
+            if slot.is_cut_off && !was_cut_off {
+                tracing::warn!("{}", slot.failure().unwrap_or_default());
+            }
+        }
     }
 
     /// Steps each tail that has work, with up to `concurrency` awake. Returns whether any made progress, or `None` on

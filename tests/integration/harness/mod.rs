@@ -136,6 +136,12 @@ impl Mcpp {
         }
     }
 
+    /// Shows the process the file `from` at the path `to`, in its own mount namespace. It needs root.
+    pub fn with_mount(self, from: &str, to: &str) -> Mcpp {
+        let script = format!(r#"mount --bind '{from}' '{to}' && exec "$0" "$@""#);
+        self.wrap("unshare", &["--mount", "sh", "-c", &script])
+    }
+
     /// Runs the command through a program.
     fn wrap(self, program: &str, args: &[&str]) -> Mcpp {
         let mut command = Command::new(program);

@@ -7,6 +7,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 
 use super::{FileServer, SlotState, TailContext};
+use crate::input::last_read::UnreadText;
 
 /// Polling interval for a tail that waits before it opens its next file.
 const SWITCH_POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -15,13 +16,20 @@ const SWITCH_POLL_INTERVAL: Duration = Duration::from_millis(50);
 const MAX_COUNTED_BYTES: u64 = 256 << 20;
 
 impl FileServer {
-    /// Reads until every tail is done, or the time is up.
-    pub(super) fn read_rest(&mut self, cx: &TailContext<'_>, handle: &Handle) {
+    /// Looks for new files. If the time is up, any number of them may have been missed.
+    pub(super) fn find_last_files(&mut self, description: &str, cx: &TailContext<'_>) {
         if !cx.once && !self.is_stopping() {
             let known = self.tails.len();
             self.scan(cx, false);
             self.prepare_new(known, cx);
         }
+        if self.is_stopping() {
+            self.last_read.report_unread(description, UnreadText::Unknown);
+        }
+    }
+
+    /// Reads until every tail is done, or the time is up.
+    pub(super) fn read_rest(&mut self, cx: &TailContext<'_>, handle: &Handle) {
         (0..self.tails.len()).for_each(|at| self.wake(at));
 
         let began_at = cx.clock.unix_now();
@@ -52,8 +60,12 @@ impl FileServer {
 
     /// Reports each log that has text after its position.
     pub(super) fn report_unread(&mut self, cx: &TailContext<'_>) {
+        self.check_mounts(cx);
         let mut countable_bytes = MAX_COUNTED_BYTES;
         for slot in self.tails.iter_mut().filter(|slot| !slot.has_ended() && !slot.is_paused) {
+            if slot.is_cut_off {
+                self.last_read.report_unread(&slot.tail.target.name, UnreadText::Unknown);
+            }
             let Some(rest) = slot.tail.measure_rest(&mut countable_bytes, cx) else { continue };
             self.last_read.report_unread(&slot.tail.target.name, rest);
 
