@@ -2,9 +2,11 @@
 //!
 //! * The engine sets the [`LastReadTerms`] before it signals the shutdown. Without them, sources stop at once, and stages
 //!   keep their held records for the next run.
-//! * With them, files and standard input are read to their present end, and a partition that closes ends its held record.
+//! * With them, sources read to the present end of their input, and a partition that closes ends its held record.
+//! * A source has an unknown rest until it confirms that it has looked for unread input, and reported any.
 //! * A partition with unread lines keeps its held record, because those lines may continue it.
 
+use std::collections::BTreeSet;
 use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::Instant;
 
@@ -52,6 +54,8 @@ pub struct LastRead {
     /// How often a reader has found new text. Text without a line end yields no batch, but its writer is not quiet.
     pub growth: Counter,
     unread: Mutex<Vec<UnreadLog>>,
+    /// The names of the sources whose rest is unknown.
+    unconfirmed: Mutex<BTreeSet<String>>,
 }
 
 /// Counts a reader as blocked until it is dropped.
@@ -77,6 +81,12 @@ impl LastRead {
     /// Whether a source that reads on after the shutdown signal must stop now.
     pub fn is_over(&self, shutdown: &watch::Receiver<bool>) -> bool {
         *shutdown.borrow() && self.terms.get().is_none_or(|terms| Instant::now() >= terms.until)
+    }
+
+    /// Awaits `reading` until the time is up. Without terms, it does not start.
+    pub async fn in_time<T>(&self, reading: impl Future<Output = T>) -> Option<T> {
+        let until = self.terms.get()?.until;
+        tokio::time::timeout_at(until.into(), reading).await.ok()
     }
 
     /// See [`LastReadTerms::is_final`].
@@ -110,9 +120,27 @@ impl LastRead {
         unread.push(UnreadLog { name: name.to_owned(), rest });
     }
 
-    /// Removes and returns the recorded logs.
+    /// Adds a source, which has yet to confirm its last read.
+    pub(super) fn add_source(&self, source: &str) {
+        self.unconfirmed.lock().unwrap_or_else(PoisonError::into_inner).insert(source.to_owned());
+    }
+
+    /// Records that a source has no rest, apart from the one that is reported.
+    pub fn confirm(&self, source: &str) {
+        self.unconfirmed.lock().unwrap_or_else(PoisonError::into_inner).remove(source);
+    }
+
+    /// Removes and returns the recorded logs, and the sources that have not confirmed their last read.
     pub fn take_unread(&self) -> Vec<UnreadLog> {
-        std::mem::take(&mut self.unread.lock().unwrap_or_else(PoisonError::into_inner))
+        let mut unread = std::mem::take(&mut *self.unread.lock().unwrap_or_else(PoisonError::into_inner));
+        if self.has_begun() {
+            for source in
+                std::mem::take(&mut *self.unconfirmed.lock().unwrap_or_else(PoisonError::into_inner))
+            {
+                unread.push(UnreadLog { name: format!("source {source}"), rest: UnreadText::Unknown });
+            }
+        }
+        unread
     }
 }
 

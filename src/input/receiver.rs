@@ -41,7 +41,7 @@ pub use crate::config::server_tls::ServerTlsSettings;
 pub(crate) use connection::{Connection, DRAIN_TIME, Framing, KEEPALIVE_INTERVAL, SMALL_MESSAGE, Shared};
 pub use encoding::ContentEncoding;
 pub use intake::Intake;
-pub use listener::Listener;
+pub use listener::{Listener, has_queue};
 use rate_limit::RateLimit;
 pub use refusal::Refusal;
 pub use server::is_same_secret;

@@ -242,6 +242,7 @@ impl SourceSender {
 
     /// Returns a sender that prefixes partition keys with the source name, so that two sources can read the same files.
     pub fn for_source(&self, name: &str) -> SourceSender {
+        self.shared.last_read.add_source(name);
         SourceSender {
             shared: self.shared.clone(),
             prefix: format!("{name}/"),
@@ -276,6 +277,12 @@ impl SourceSender {
     /// How the sources end after the shutdown signal.
     pub fn last_read(&self) -> &Arc<LastRead> {
         &self.shared.last_read
+    }
+
+    /// Declares that the source has looked for unread input after the shutdown signal, and has reported any. Otherwise the
+    /// run ends with an unknown rest.
+    pub fn confirm_last_read(&self) {
+        self.shared.last_read.confirm(self.source_name());
     }
 
     /// Lets the source report its state in `health`.
@@ -507,6 +514,10 @@ impl SourceSender {
 
 impl Drop for SourceSender {
     fn drop(&mut self) {
+        // A source that ends before the stop has reached the end of its input, or has failed.
+        if !self.shared.last_read.has_begun() {
+            self.confirm_last_read();
+        }
         self.release_merge();
     }
 }

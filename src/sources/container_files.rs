@@ -273,7 +273,9 @@ impl Source for ContainerFiles {
             };
             let task = move || {
                 let logs = Box::new(ContainerLogs::new(*self, pods, sender.clone()));
-                file_reader::run(logs, &patterns, longest, &sender, mode, shutdown, &handle)
+                file_reader::run(logs, &patterns, longest, &sender, mode, shutdown, &handle)?;
+                sender.confirm_last_read();
+                Ok(())
             };
             match tasks::spawn_blocking(task).await {
                 Ok(result) => result,

@@ -162,7 +162,9 @@ impl Source for FileSource {
                         .exports()
                         .map(|options| UnwrappedFiles::new(paths, options, sender.progress(), &shutdown));
                 }
-                file_reader::run(Box::new(finder), &patterns, longest, &sender, mode, shutdown, &handle)
+                file_reader::run(Box::new(finder), &patterns, longest, &sender, mode, shutdown, &handle)?;
+                sender.confirm_last_read();
+                Ok(())
             };
             match tasks::spawn_blocking(task).await {
                 Ok(result) => result,

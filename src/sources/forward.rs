@@ -59,7 +59,8 @@ pub const KIND: SourceKind = SourceKind {
 /// the sink's `delivery.linger`. It also needs `fluentd-async`, or else the driver mixes up the acks of the two streams and
 /// repeats lines. The parts of a split line are acked before the last one arrives.
 ///
-/// A message that is unreadable or too large ends its connection, with a warning. At most 4,096 clients are served at once,
+/// A message that is unreadable or too large ends its connection, with a warning. Fluentd's default chunks fit, but its `file` buffer
+/// needs a `chunk_limit_size` below `max_body`. At most 4,096 clients are served at once,
 /// or half the limit on open files; further ones wait.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

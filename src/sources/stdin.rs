@@ -253,6 +253,7 @@ impl Stdin {
             input = self.read_head(lines.map_err(failed)?, shutdown);
         }
         if input.pending.is_empty() {
+            sender.confirm_last_read();
             return input.failed.map_or(Ok(()), |cause| Err(failed(cause)));
         }
         let seed = self.seed();
@@ -291,6 +292,7 @@ impl Stdin {
         if last_read.has_begun() && (!input.ended || input.ready(self.max_line_bytes) > 0) {
             last_read.report_unread("standard input", UnreadText::Unknown);
         }
+        sender.confirm_last_read();
         input.failed.map_or(Ok(()), |cause| Err(failed(cause)))
     }
 

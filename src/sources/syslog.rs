@@ -168,6 +168,7 @@ impl Source for Syslog {
                 tokio::join!(connections, datagrams.serve(&shared, options));
             };
             shared.intake.flush_during(serving).await;
+            shared.intake.confirm_last_read();
             Ok(())
         })
     }

@@ -111,6 +111,7 @@ impl StopSteps {
             if let Component::Source { name, .. } = fault.component
                 && matches!(fault.impact, Impact::Whole | Impact::Partial)
             {
+                self.last_read.confirm(&name);
                 self.leftovers.push(Leftover::FailingSource { source: name, reason: fault.reason });
             }
         }

@@ -3,6 +3,7 @@
 //! * Small messages that arrive together go to the lanes together.
 //! * Only a few connections at a time may hold a large or compressed message. The others wait, and their senders with them.
 //! * A connection that ends, for whatever reason, first passes on the complete messages that it has received.
+//! * At a stop, it reads at least the bytes that the kernel has accepted until then.
 
 use std::net::IpAddr;
 use std::ops::Range;
@@ -10,14 +11,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout, timeout_at};
+use tokio_rustls::server::TlsStream;
 
 use super::intake::Intake;
 use super::refusal::Refusal;
 use super::relayed_lines::Lines;
 use crate::input::Shutdown;
-use crate::input::last_read::LastRead;
+use crate::input::last_read::{LastRead, UnreadText};
 use crate::net::http_server::stopped;
 use crate::telemetry::Progress;
 use crate::telemetry::read_counters::GapCause;
@@ -28,7 +31,7 @@ pub(crate) const SMALL_MESSAGE: usize = 32 << 10;
 /// At shutdown, how long a connection reads on, for the messages that are already on their way.
 pub(crate) const DRAIN_TIME: Duration = Duration::from_millis(250);
 
-/// How much longer it reads at least if it has a backlog.
+/// How long it reads at least if it has a backlog.
 const MAX_DRAIN_DELAY: Duration = Duration::from_secs(2);
 
 /// A Beat gives up after 30 seconds of silence.
@@ -41,9 +44,22 @@ pub(crate) trait Framing: Send {
 }
 
 /// A socket, with or without TLS.
-pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+pub(super) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {
+    /// The bytes that wait in the kernel.
+    fn unread_bytes(&self) -> u64;
+}
 
-impl<S: AsyncRead + AsyncWrite + Unpin + Send> Stream for S {}
+impl Stream for TcpStream {
+    fn unread_bytes(&self) -> u64 {
+        rustix::io::ioctl_fionread(self).unwrap_or(0)
+    }
+}
+
+impl Stream for TlsStream<&mut TcpStream> {
+    fn unread_bytes(&self) -> u64 {
+        self.get_ref().0.unread_bytes()
+    }
+}
 
 /// What the connections of one server share.
 pub(crate) struct Shared {
@@ -59,9 +75,9 @@ pub(crate) struct Shared {
 }
 
 impl Shared {
-    /// Whether a reader must leave its backlog at a stop. `until` is the end of its [`DRAIN_TIME`].
-    pub fn is_drain_over(&self, until: Instant) -> bool {
-        Instant::now() > until + MAX_DRAIN_DELAY && self.last_read.is_over(&self.shutdown)
+    /// Whether a reader that has noticed the stop at `began` must leave its backlog.
+    pub fn is_drain_over(&self, began: Instant) -> bool {
+        began.elapsed() > MAX_DRAIN_DELAY && self.last_read.is_over(&self.shutdown)
     }
 
     /// Reports that backlog, if its sender will not repeat it.
@@ -83,6 +99,15 @@ impl Received {
     }
 }
 
+/// How far a connection reads after the shutdown signal.
+struct Drain {
+    began: Instant,
+    /// From then on, it ends as soon as the kernel has no bytes.
+    until: Instant,
+    /// The rest of the bytes that the kernel had at the beginning. They are read however long that takes.
+    owed_bytes: u64,
+}
+
 /// One client.
 pub(crate) struct Connection<'a> {
     pub server: &'a Shared,
@@ -93,12 +118,13 @@ pub(crate) struct Connection<'a> {
     pub tag: Vec<u8>,
     /// Whether a stop has ended the connection while it had more to read.
     pub is_abandoned: bool,
+    /// Whether the client keeps a message until its ack.
+    pub expects_acks: bool,
     /// The answer that makes the client wait instead of sending again, if its protocol has one.
     pub keepalive: Vec<u8>,
     stream: &'a mut dyn Stream,
     shutdown: Shutdown,
-    /// When reading ends, once the source is stopping.
-    drain_until: Option<Instant>,
+    drain: Option<Drain>,
     /// Received bytes, of which those before `start` are used.
     buffer: Vec<u8>,
     start: usize,
@@ -113,10 +139,11 @@ impl<'a> Connection<'a> {
             lines: Lines::default(),
             tag: Vec::new(),
             is_abandoned: false,
+            expects_acks: false,
             keepalive: Vec::new(),
             stream,
             shutdown: server.shutdown.clone(),
-            drain_until: None,
+            drain: None,
             buffer: Vec::new(),
             start: 0,
             permit: None,
@@ -158,9 +185,14 @@ impl<'a> Connection<'a> {
     }
 
     /// Takes the buffer back from a message that has been converted.
-    pub async fn release(&mut self, message: Received) -> Result<(), Refusal> {
+    pub fn take_buffer(&mut self, message: Received) {
         self.buffer = message.buffer;
         self.start = message.range.end;
+    }
+
+    /// Like [`Connection::take_buffer`], and gives up the right to hold much memory.
+    pub async fn release(&mut self, message: Received) -> Result<(), Refusal> {
+        self.take_buffer(message);
         if self.permit.is_some() {
             self.send_lines().await?;
             self.buffer = self.take_unfinished();
@@ -206,8 +238,8 @@ impl<'a> Connection<'a> {
     /// Returns the number of new bytes; 0 if the client has left or the source has stopped.
     async fn read(&mut self, deadline: Option<Instant>) -> Result<usize, Refusal> {
         self.buffer.reserve(SMALL_MESSAGE);
-        let mut piece = (&mut self.stream).take(SMALL_MESSAGE as u64);
-        if self.drain_until.is_none() {
+        if self.drain.is_none() {
+            let mut piece = (&mut self.stream).take(SMALL_MESSAGE as u64);
             tokio::select! {
                 biased;
                 () = stopped(&mut self.shutdown) => {}
@@ -215,16 +247,51 @@ impl<'a> Connection<'a> {
                 () = tokio::time::sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => return Err(Refusal::timed_out()),
             }
         }
-        let until = *self.drain_until.get_or_insert_with(|| Instant::now() + DRAIN_TIME);
-        // Bytes that are ready are read after that time too, but a busy client always has more.
-        let length =
-            timeout_at(until, piece.read_buf(&mut self.buffer)).await.map_or(0, |read| read.unwrap_or(0));
-        if length > 0 && self.server.is_drain_over(until) {
-            self.buffer.truncate(self.buffer.len() - length);
-            self.is_abandoned = true;
-            return Ok(0);
+        Ok(self.read_at_stop().await)
+    }
+
+    async fn read_at_stop(&mut self) -> usize {
+        loop {
+            let now = Instant::now();
+            let unread = self.stream.unread_bytes();
+            let drain =
+                self.drain.get_or_insert(Drain { began: now, until: now + DRAIN_TIME, owed_bytes: unread });
+            // A busy client always has more.
+            if unread > 0 && drain.owed_bytes == 0 && self.server.is_drain_over(drain.began) {
+                self.is_abandoned = true;
+                return 0;
+            }
+            // Behind a backlog, more may wait in the client's kernel.
+            if unread >= SMALL_MESSAGE as u64 {
+                drain.until = now + DRAIN_TIME;
+            }
+
+            let until = if unread > 0 { now + DRAIN_TIME } else { drain.until };
+            let mut piece = (&mut self.stream).take(SMALL_MESSAGE as u64);
+            if let Ok(read) = timeout_at(until, piece.read_buf(&mut self.buffer)).await {
+                let length = read.unwrap_or(0);
+                drain.owed_bytes = drain.owed_bytes.saturating_sub(length as u64);
+                return length;
+            }
+            if self.stream.unread_bytes() == 0 {
+                return 0;
+            }
         }
-        Ok(length)
+    }
+
+    /// Reports the bytes that have not become events, if a stop is closing the connection. After a failure, a message lacks its ack.
+    pub(super) fn report_rest(&self, has_failed: bool) {
+        let lacks_ack = self.expects_acks && has_failed;
+        let has_rest = lacks_ack || !self.unfinished().is_empty() || self.stream.unread_bytes() > 0;
+        if !has_rest || !*self.shutdown.borrow() {
+            return;
+        }
+
+        if self.expects_acks {
+            self.server.last_read.report_unread(&format!("client {}", self.peer), UnreadText::Unknown);
+        } else {
+            self.server.report_abandoned(&self.peer.to_string());
+        }
     }
 
     /// The key by which the intake keeps lines in order.

@@ -14,8 +14,6 @@ pub enum ContentEncoding {
     None,
     /// gzip.
     Gzip,
-    /// zlib.
-    Zlib,
     /// Zstandard.
     Zstd,
 }
@@ -41,7 +39,6 @@ impl ContentEncoding {
         let reader: Box<dyn Read + '_> = match self {
             ContentEncoding::None => return Ok(Cow::Borrowed(body)),
             ContentEncoding::Gzip => Box::new(flate2::read::MultiGzDecoder::new(body)),
-            ContentEncoding::Zlib => Box::new(flate2::read::ZlibDecoder::new(body)),
             ContentEncoding::Zstd => Box::new(zstd::Decoder::with_buffer(body).map_err(corrupt)?),
         };
         let mut plain = Vec::new();

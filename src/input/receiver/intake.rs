@@ -39,6 +39,11 @@ impl Intake {
         Intake { sender, describe, partitions, random: RandomState::new() }
     }
 
+    /// See [`SourceSender::confirm_last_read`].
+    pub fn confirm_last_read(&self) {
+        self.sender.confirm_last_read();
+    }
+
     /// Sends idle markers while the server runs and a final flush after it, so that stages can hold events in between.
     pub async fn flush_during(&self, serving: impl Future<Output = ()>) {
         let mut serving = std::pin::pin!(serving);

@@ -1,7 +1,9 @@
 //! The settings that every listening source has: `listen`, `tls` and `max_body`.
 
 use std::net::SocketAddr;
+use std::os::fd::AsFd;
 
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
@@ -71,4 +73,10 @@ impl Listener {
         sender.ready();
         Ok(Some(listener))
     }
+}
+
+/// Whether the kernel holds a connection or a datagram for a socket. The runtime learns of them later, so a timeout proves nothing.
+pub fn has_queue(socket: &impl AsFd) -> bool {
+    let mut sockets = [PollFd::new(socket, PollFlags::IN)];
+    poll(&mut sockets, Some(&Timespec::default())) != Ok(0)
 }

@@ -32,6 +32,11 @@ impl Refusal {
         Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, message)
     }
 
+    /// The connection has ended before its message.
+    pub fn unfinished() -> Refusal {
+        Refusal::unreadable("it ended in the middle of a message")
+    }
+
     /// A message has begun, but does not end.
     pub fn timed_out() -> Refusal {
         Refusal::new(StatusCode::REQUEST_TIMEOUT, "a message took longer than `timeout` to arrive")

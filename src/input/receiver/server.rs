@@ -1,9 +1,10 @@
 //! Reads requests within the limits and answers them.
 //!
 //! * Every wait has a timeout, so one client cannot block another.
-//! * Shutdown closes the listener and lets in-flight requests finish.
+//! * At shutdown, it takes the requests that the kernel has accepted, closes the listener, and lets them finish.
 
 use std::net::{IpAddr, SocketAddr};
+use std::os::fd::AsFd as _;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -13,15 +14,15 @@ use hyper::header::{AUTHORIZATION, CONNECTION, CONTENT_ENCODING, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, StatusCode, Version};
 use tokio::net::TcpListener;
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio_rustls::TlsAcceptor;
 
 use super::encoding::ContentEncoding;
 use super::refusal::Refusal;
-use super::{BodyLines, ServerState, buffer_limit};
+use super::{BodyLines, DRAIN_TIME, ServerState, buffer_limit, has_queue};
 use crate::event::BoxFuture;
 use crate::input::Shutdown;
-use crate::net::http_server::{Handler, HttpServer, ServerRequest, ServerResponse};
+use crate::net::http_server::{Handler, HttpServer, ServerRequest, ServerResponse, stopped};
 use crate::net::tasks;
 use crate::telemetry::receive_counters::RECEIVE;
 
@@ -33,14 +34,32 @@ pub(super) async fn run(
     listener: TcpListener,
     tls: Option<TlsAcceptor>,
     server: Arc<ServerState>,
-    shutdown: Shutdown,
+    mut shutdown: Shutdown,
 ) {
     let header_timeout = server.settings.read_timeout.0;
     // A request waits for its body, its conversion and its acks. An HTTP/2 client may never confirm the shutdown.
     let drain_timeout = header_timeout.saturating_add(server.timeout.saturating_mul(2));
-    HttpServer { handler: server, tls, max_connections: MAX_CONNECTIONS, header_timeout, drain_timeout }
-        .serve(listener, shutdown)
-        .await;
+    let queue = listener.as_fd().try_clone_to_owned();
+    let closed = watch::Sender::new(false);
+    let http = HttpServer {
+        handler: server.clone(),
+        tls,
+        max_connections: MAX_CONNECTIONS,
+        header_timeout,
+        drain_timeout,
+    };
+
+    let closing = async {
+        stopped(&mut shutdown).await;
+        tokio::time::sleep(DRAIN_TIME).await;
+        let has_all_clients = queue.is_ok_and(|queue| !has_queue(&queue));
+        closed.send_replace(true);
+        has_all_clients
+    };
+    let ((), has_all_clients) = tokio::join!(http.serve(listener, closed.subscribe()), closing);
+    if has_all_clients {
+        server.intake.confirm_last_read();
+    }
 }
 
 impl Handler for ServerState {

@@ -8,11 +8,11 @@ use rustix::net::sockopt::set_socket_linger;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
-use super::connection::{Connection, Shared, Stream};
+use super::connection::{Connection, DRAIN_TIME, Shared, Stream};
 use super::intake::Intake;
-use super::listener::Listener;
+use super::listener::{Listener, has_queue};
 use super::refusal::Refusal;
 use super::relayed_lines::RelayedDecoder;
 use crate::event::{BoxFuture, Identity, PartitionId, Schema};
@@ -71,6 +71,7 @@ impl Source for StreamServer {
             if let Some(socket) = self.listener.bind(self.kind, &sender, mode).await? {
                 let shared = self.to_shared(sender, shutdown);
                 shared.intake.flush_during(self.accept(socket, &shared)).await;
+                shared.intake.confirm_last_read();
             }
             Ok(())
         })
@@ -124,7 +125,13 @@ impl StreamServer {
                 biased;
                 Some(_) = connections.join_next() => continue,
                 accepted = listener.accept(), if has_room => accepted,
-                () = stopped(&mut shutdown), if has_room => break,
+                () = stopped(&mut shutdown), if has_room => {
+                    if !has_queue(&listener) {
+                        break;
+                    }
+                    let Ok(accepted) = timeout(DRAIN_TIME, listener.accept()).await else { break };
+                    accepted
+                }
             };
             let is_stopping = *shutdown.borrow();
             match accepted {
@@ -134,12 +141,15 @@ impl StreamServer {
                 Err(_) if is_stopping => break,
                 Err(error) => {
                     tracing::warn!("cannot accept a connection: {error}");
-                    tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
+                    sleep(ACCEPT_RETRY_DELAY).await;
                 }
             }
             accepted_late += usize::from(is_stopping);
         }
 
+        if has_queue(&listener) {
+            shared.report_abandoned(&format!("the clients that wait for {}", server.listener.name));
+        }
         drop(listener);
         while connections.join_next().await.is_some() {}
     }
@@ -152,9 +162,15 @@ impl StreamServer {
         let _ = set_socket_linger(&socket, Some(Duration::ZERO));
 
         let mut shutdown = shared.shutdown.clone();
+        // Messages may follow the client's last part of the handshake at once.
+        let stopping = async {
+            stopped(&mut shutdown).await;
+            sleep(DRAIN_TIME).await;
+        };
         let ended = match &self.listener.tls {
             None => self.receive(&shared, &mut socket, peer).await,
             Some(tls) => tokio::select! {
+                biased;
                 accepted = timeout(self.timeout, tls.accept(&mut socket)) => match accepted {
                     Ok(Ok(mut stream)) => self.receive(&shared, &mut stream, peer).await,
                     // Health checks connect and leave.
@@ -162,11 +178,11 @@ impl StreamServer {
                     Ok(Err(error)) => Err(Refusal::unreadable(format!("{error}; check the sender's TLS settings"))),
                     Err(_) => Err(Refusal::timed_out()),
                 },
-                () = stopped(&mut shutdown) => Ok(()),
+                () = stopping => Ok(()),
             },
         };
 
-        if !*shutdown.borrow() {
+        if !*shared.shutdown.borrow() {
             // A reset could discard the last answer.
             let _ = set_socket_linger(&socket, None);
         }
@@ -179,12 +195,10 @@ impl StreamServer {
     async fn receive(&self, shared: &Shared, stream: &mut dyn Stream, peer: IpAddr) -> Result<(), Refusal> {
         let mut connection = Connection::new(shared, stream, peer);
         let ended = self.protocol.receive(&mut connection).await;
-        ended.and(connection.send_lines().await)?;
+        let sent = connection.send_lines().await;
+        connection.report_rest(ended.is_err());
+        ended.and(sent)?;
 
-        if connection.unfinished().is_empty() {
-            Ok(())
-        } else {
-            Err(Refusal::unreadable("it ended in the middle of a message"))
-        }
+        if connection.unfinished().is_empty() { Ok(()) } else { Err(Refusal::unfinished()) }
     }
 }

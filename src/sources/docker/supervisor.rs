@@ -39,6 +39,7 @@ use crate::event::{
 };
 use crate::input::decode::DockerStream;
 use crate::input::file_reader::{self, FilePosition, GapReport, RunBoundaries, RunBoundary};
+use crate::input::last_read::UnreadText;
 use crate::input::lifecycle::{
     LifecycleSender, lifecycle_container, lifecycle_key, lifecycle_name, report_gap, saved_event_time,
 };
@@ -142,6 +143,7 @@ pub(super) async fn run(
         readers: JoinSet::new(),
         file_reader: None,
         last_event_time: lifecycle.as_ref().and_then(|_| saved_event_time(&sender)),
+        is_watching: false,
         chosen: 0,
         read: 0,
         unreadable: Vec::new(),
@@ -309,6 +311,8 @@ struct Supervisor {
     lifecycle: Option<LifecycleSender>,
     /// Time of the latest container event.
     last_event_time: Option<Nanos>,
+    /// Whether the containers are listed, and their events arrive.
+    is_watching: bool,
     chosen: usize,
     read: usize,
     unreadable: Vec<String>,
@@ -362,6 +366,7 @@ impl Supervisor {
             let names = self.unreadable.join(", ");
             return Err(SourceError::Nothing(format!("none of the chosen containers can be read: {names}")));
         }
+        self.shared.sender.confirm_last_read();
         Ok(())
     }
 
@@ -371,6 +376,7 @@ impl Supervisor {
         let mut first = true;
         loop {
             let ended = self.watch(&mut first, &mut backoff, health).await;
+            self.is_watching = false;
             let why = match ended {
                 Ok(()) => "it has closed the connection".to_owned(),
                 Err(error) => error.to_string(),
@@ -407,6 +413,7 @@ impl Supervisor {
         self.rejected.clear();
         self.log_dir = self.find_log_dir().await;
         self.sync_containers(*first).await?;
+        self.is_watching = true;
         backoff.reset();
         if std::mem::take(first) {
             self.start_file_reader();
@@ -515,21 +522,28 @@ impl Supervisor {
         }));
     }
 
-    /// Waits for the readers to finish after the shutdown signal.
+    /// Waits for the readers to finish after the shutdown signal. They report their own rests.
     async fn stop(mut self) -> Result<(), SourceError> {
-        for known in self.known.values_mut() {
-            known.set_followed(false, &self.shared.sender.progress().follow);
+        let sender = self.shared.sender.clone();
+        for (id, known) in &mut self.known {
+            known.set_followed(false, &sender.progress().follow);
+            let awaits_reader =
+                !known.attached && !known.inspected && (known.has_started || self.late.contains(id));
+            if awaits_reader && sender.last_read().has_begun() {
+                sender.last_read().report_unread(&known.deployment.name, UnreadText::Unknown);
+            }
         }
+
         while let Some(done) = self.readers.join_next().await {
             self.on_reader_finished(done);
         }
-        match self.file_reader.take() {
-            Some(pool) => match pool.await {
-                Ok(result) => result,
-                Err(error) => std::panic::resume_unwind(error.into_panic()),
-            },
-            None => Ok(()),
+        if let Some(pool) = self.file_reader.take() {
+            pool.await.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))?;
         }
+        if self.is_watching {
+            sender.confirm_last_read();
+        }
+        Ok(())
     }
 
     // Containers and their events.

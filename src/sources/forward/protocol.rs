@@ -91,6 +91,7 @@ async fn handle(
 ) -> Result<Option<PendingAck>, Refusal> {
     let Some(message) = Message::parse(bytes)? else { return Ok(None) };
     RECEIVE.requests.add(1);
+    connection.expects_acks = message.chunk.is_some();
     if message.chunk.is_some() || message.tag != connection.tag {
         connection.send_lines().await?;
         message.tag.clone_into(&mut connection.tag);

@@ -14,7 +14,6 @@ use super::entries::{self, EntryReader, NoExport};
 use super::journalctl::Journalctl;
 use crate::event::{FlushReason, Identity, Nanos, PartitionId, unix_now};
 use crate::input::idle_timer::IdleTimer;
-use crate::input::last_read::UnreadText;
 use crate::input::{PartitionSender, PartitionStart, RunMode, Shutdown, SourceError, SourceSender};
 use crate::net::backoff::Backoff;
 use crate::net::http_server::stopped;
@@ -46,11 +45,11 @@ struct Follower {
     /// The time from which entries must have consecutive numbers, unless some are hidden. A first run may find holes in the older ones, which
     /// are no loss of its own.
     complete_from: Option<Nanos>,
-    /// Whether the last read has filled its buffer, or its entries still wait for the lane.
-    has_backlog: bool,
+    /// The entries up to the position that wait for the lane.
+    unsent: Vec<u8>,
 }
 
-/// Reads until the end (`once`) or the shutdown.
+/// Reads until the end (`once`), or until the shutdown and then to the journal's present end.
 pub(super) async fn run(
     journalctl: Journalctl,
     decoder: JournalDecoder,
@@ -59,14 +58,15 @@ pub(super) async fn run(
     mut shutdown: Shutdown,
 ) -> Result<(), SourceError> {
     let mut follower = Follower::open(journalctl, decoder, sender, mode);
-    tokio::select! {
-        ended = follower.follow() => return ended.map_err(SourceError::Nothing),
-        () = stopped(&mut shutdown) => {}
-    }
+    let is_read = tokio::select! {
+        ended = follower.follow() => ended.map(|()| true).map_err(SourceError::Nothing)?,
+        () = stopped(&mut shutdown) => false,
+    };
 
-    if follower.has_backlog {
+    if is_read || follower.read_rest().await {
+        follower.sender.confirm_last_read();
+    } else {
         follower.partition.keep_held_records();
-        follower.sender.last_read().report_unread(NAME, UnreadText::Unknown);
     }
     Ok(())
 }
@@ -129,7 +129,7 @@ impl Follower {
             position,
             is_resuming: false,
             complete_from: None,
-            has_backlog: false,
+            unsent: Vec::new(),
         }
     }
 
@@ -137,9 +137,10 @@ impl Follower {
         let mut backoff = Backoff::default();
         loop {
             let before = self.position.cursor.clone();
-            let why = match self.read_export().await {
-                Err(why) if !self.mode.once => why,
-                ended => return ended,
+            let why = match self.read_export(!self.mode.once).await {
+                Ok(()) => break,
+                Err(why) if self.mode.once => return Err(why),
+                Err(why) => why,
             };
 
             if self.sender.health().failure().as_ref() != Some(&why) {
@@ -152,10 +153,20 @@ impl Follower {
             }
             sleep(backoff.next_delay()).await;
         }
+
+        self.partition.send_marker(unix_now(), json!(self.position), FlushReason::EndOfInput);
+        Ok(())
     }
 
-    /// Reads the output of one `journalctl`. It succeeds at the end of a one-off run, and when the pipeline has ended.
-    async fn read_export(&mut self) -> Result<(), String> {
+    /// Returns whether a last export has reached the end in time. The silence of one that follows proves nothing.
+    async fn read_rest(&mut self) -> bool {
+        let last_read = self.sender.last_read().clone();
+        let reading = async { self.send_entries().await && self.read_export(false).await.is_ok() };
+        last_read.in_time(reading).await == Some(true)
+    }
+
+    /// Reads the output of one `journalctl`. It succeeds at the end unless it `follows`, and when the pipeline has ended.
+    async fn read_export(&mut self, follows: bool) -> Result<(), String> {
         let hidden = self.journalctl.check().await?;
         if self.position.cursor.is_some() && self.journalctl.ends_before(&self.position).await? {
             // The journal is a new one, whose clock may be behind.
@@ -164,10 +175,14 @@ impl Follower {
         }
 
         let directory = self.journalctl.directory_id();
-        let (mut child, mut output) = self.journalctl.export(&self.position, !self.mode.once)?;
+        let (mut child, mut output) = self.journalctl.export(&self.position, follows)?;
         self.is_resuming = self.position.cursor.is_some();
         self.complete_from = hidden.is_none().then(|| if self.is_resuming { 0 } else { unix_now() });
-        hidden.iter().for_each(|why| tracing::warn!("{why}"));
+        if let Some(why) = &hidden
+            && self.sender.health().failure() != hidden
+        {
+            tracing::warn!("{why}");
+        }
         self.sender.health().set_fault(Impact::Partial, hidden);
         self.sender.ready();
 
@@ -179,7 +194,6 @@ impl Follower {
             let patience =
                 idle.due().map_or(CHECK_INTERVAL, |due| due.saturating_duration_since(Instant::now()));
             let Ok(read) = timeout(patience, output.read(&mut buffer)).await else {
-                self.has_backlog = false;
                 if let Some(reason) = idle.poll(Instant::now()) {
                     self.partition.send_marker(unix_now(), json!(self.position), reason);
                 }
@@ -193,46 +207,49 @@ impl Follower {
                 break;
             }
 
-            self.has_backlog = true;
             if !self.send(&mut reader, &buffer[..length]).await? {
                 return Ok(());
             }
             idle.reset(Instant::now());
             if length < buffer.len() / 4 {
-                self.has_backlog = false;
                 sleep(GATHER_TIME * (buffer.len() / USUAL_PIPE_SIZE) as u32).await;
             }
         }
 
         let status = child.wait().await.map_err(|cause| cause.to_string())?;
-        if !self.mode.once || !status.success() {
+        if follows || !status.success() {
             return Err(format!("journalctl has ended ({status})"));
         }
-
-        self.partition.send_marker(unix_now(), json!(self.position), FlushReason::EndOfInput);
         Ok(())
     }
 
     /// Sends the entries that end in a piece of the export. Returns `false` if the pipeline has ended.
     async fn send(&mut self, reader: &mut EntryReader, piece: &[u8]) -> Result<bool, String> {
-        let mut records = Vec::with_capacity(piece.len() + piece.len() / 4);
+        self.unsent.reserve(piece.len() + piece.len() / 4);
         let read = reader.push(piece, |record| {
             if self.advance(record) {
-                records.extend_from_slice(record);
+                self.unsent.extend_from_slice(record);
             }
         });
 
-        if !records.is_empty() {
-            let mut permit = self.partition.acquire(records.len()).await;
-            permit.buffer.clear();
-            permit.buffer.extend_from_slice(&records);
-            if !self.partition.send(permit, 0, 0, unix_now(), json!(self.position), None) {
-                return Ok(false);
-            }
+        if !self.send_entries().await {
+            return Ok(false);
         }
         read.map(|()| true).map_err(|NoExport| {
             "journalctl has written no export; check the journal with `journalctl --verify`".to_owned()
         })
+    }
+
+    /// Sends the entries that wait. Returns `false` if the pipeline has ended. Cancelling it loses none.
+    async fn send_entries(&mut self) -> bool {
+        if self.unsent.is_empty() {
+            return true;
+        }
+
+        let mut permit = self.partition.acquire(self.unsent.len()).await;
+        permit.buffer.clear();
+        permit.buffer.extend_from_slice(&std::mem::take(&mut self.unsent));
+        self.partition.send(permit, 0, 0, unix_now(), json!(self.position), None)
     }
 
     /// Moves the position to an entry, and reports a gap before it. Returns whether the entry is new.

@@ -3,6 +3,7 @@
 //! * [`RunLog`] judges the responses. A moment after one has begun, the cache must still have the run in the same slot.
 //! * Without a stream permit, the reader requests the new lines every few seconds.
 //! * While its pod is not selected, it makes no request.
+//! * At a stop, the log's last line or a response that does not follow shows the end.
 
 use std::pin::pin;
 use std::sync::atomic::Ordering;
@@ -23,10 +24,11 @@ use crate::input::backlog_limit::BacklogLimit;
 use crate::input::decode::{DockerStream, SinceFilter, StreamPositions};
 use crate::input::file_reader::container_seed;
 use crate::input::idle_timer::IdleTimer;
+use crate::input::last_read::UnreadText;
 use crate::input::sender::Position;
 use crate::input::{DynDecoder, PartitionSender, PartitionStart, Shutdown};
 use crate::net::backoff::Backoff;
-use crate::platform::kubernetes::{ClusterError, ClusterState, LogQuery, ResponseBody};
+use crate::platform::kubernetes::{ClusterError, ClusterState, LogQuery, ResponseBody, RunSlot};
 
 /// The time in which a change of the kubelet's status reaches the cache.
 const STATUS_DELAY: Duration = Duration::from_millis(200);
@@ -154,12 +156,52 @@ impl RunReader {
     pub(super) async fn run(mut self) -> ReaderEnd {
         let end = self.read_all().await;
         self.set_failures(0, None);
-        let Ok((end, is_done)) = end else { return ReaderEnd::Stopped };
+        let Ok((end, is_done)) = end else {
+            Box::pin(self.stop()).await;
+            return ReaderEnd::Stopped;
+        };
         if is_done {
             self.partition.send_marker(unix_now(), self.position(true), FlushReason::ContainerExit);
         }
         self.partition.send_marker(unix_now(), self.position(is_done), FlushReason::EndOfInput);
         end
+    }
+
+    /// Reads to the present end if the stop has a last read, or reports the rest.
+    async fn stop(&mut self) {
+        let last_read = self.shared.sender.last_read().clone();
+        if !last_read.has_begun() || !*self.is_selected.borrow() {
+            return;
+        }
+
+        match last_read.in_time(self.read_rest()).await {
+            Some(Ok(true)) => return,
+            Some(Ok(false)) => {}
+            Some(Err(Stopped)) | None => self.partition.keep_held_records(),
+        }
+        last_read.report_unread(&self.name.shown(), UnreadText::Unknown);
+    }
+
+    /// Returns whether the log is read. A one-off run has had its time.
+    async fn read_rest(&mut self) -> Result<bool, Stopped> {
+        let shared = self.shared.clone();
+        if shared.mode.once {
+            return Err(Stopped);
+        }
+        let never = watch::Sender::new(false);
+        self.shutdown = never.subscribe();
+        self.send().await?;
+
+        let Some(status) = status_of(&self.state.borrow(), &self.name) else { return Ok(false) };
+        let permit = shared.requests.acquire().await;
+        let last = self.last_line(status.slot == RunSlot::Previous, SIDE_REQUEST_TIMEOUT).await?;
+        drop(permit);
+        if last.is_some_and(|line| self.log.is_up_to_date(&line)) {
+            return Ok(true);
+        }
+
+        self.access = Access::Polling;
+        Ok(matches!(self.read_response(status).await?, ResponseEnd::Clean))
     }
 
     /// Also returns whether the run's log is over.

@@ -167,6 +167,12 @@ pub(super) async fn run(
             _ = reports.tick() => supervisor.report_polled(),
         }
     }
+
+    if supervisor.shared.sender.last_read().has_begun() {
+        supervisor.apply(&changes.borrow_and_update());
+        supervisor.readers.join_all().await;
+        supervisor.shared.sender.confirm_last_read();
+    }
     Ok(())
 }
 
@@ -277,6 +283,7 @@ impl Supervisor {
                 unreadable.push(why);
             }
         }
+        shared.sender.confirm_last_read();
         match unreadable.pop().filter(|_| unreadable.len() + 1 == all) {
             Some(why) => Err(SourceError::Nothing(why)),
             None => Ok(()),

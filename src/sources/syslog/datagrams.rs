@@ -11,7 +11,7 @@ use super::message::{Converter, MessageOptions};
 use crate::event::unix_now;
 use crate::input::SourceError;
 use crate::input::receiver::relayed_lines::Lines;
-use crate::input::receiver::{DRAIN_TIME, Listener, Shared};
+use crate::input::receiver::{DRAIN_TIME, Listener, Shared, has_queue};
 use crate::net::http_server::stopped;
 use crate::telemetry::Progress;
 use crate::telemetry::read_counters::GapCause;
@@ -44,8 +44,8 @@ impl Datagrams {
         Ok(Datagrams { socket: UdpSocket::from_std(socket).map_err(failed)?, address, progress })
     }
 
-    /// Receives until shutdown. Drops are also counted while the lanes take nothing.
-    pub async fn serve(&self, server: &Shared, options: MessageOptions) {
+    /// Receives until shutdown, and then the datagrams that the kernel has accepted. Drops are also counted while the lanes take nothing.
+    pub async fn serve(self, server: &Shared, options: MessageOptions) {
         let mut receiving = std::pin::pin!(self.receive(server, options));
         let mut reported = 0;
         while timeout(COUNT_INTERVAL, &mut receiving).await.is_err() {
@@ -83,16 +83,26 @@ impl Datagrams {
             }
         }
 
-        let until = Instant::now() + DRAIN_TIME;
+        let began = Instant::now();
+        let mut is_closed = false;
         loop {
-            let is_drained = timeout_at(until, self.read(&mut buffer, options, &mut waiting)).await.is_err();
-            let sent = server.intake.send_relayed(b"", None, std::mem::take(&mut waiting), None).await;
-            if is_drained || sent.is_err() {
+            if server.intake.send_relayed(b"", None, std::mem::take(&mut waiting), None).await.is_err() {
                 return;
             }
-            if server.is_drain_over(until) {
+            if began.elapsed() < DRAIN_TIME {
+                let _ = timeout_at(began + DRAIN_TIME, self.read(&mut buffer, options, &mut waiting)).await;
+                continue;
+            }
+
+            // A socket that is connected to itself takes no more datagrams, so that its queue ends.
+            is_closed = is_closed || self.socket.connect(self.address).await.is_ok();
+            if !has_queue(&self.socket) {
+                return;
+            }
+            if !is_closed && server.is_drain_over(began) {
                 return server.report_abandoned("UDP");
             }
+            let _ = timeout(DRAIN_TIME, self.read(&mut buffer, options, &mut waiting)).await;
         }
     }
 

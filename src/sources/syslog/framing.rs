@@ -115,9 +115,6 @@ impl StreamProtocol for MessageOptions {
                 let is_cut = is_cut || ended.is_err() || connection.is_abandoned;
                 converter.convert(message, is_cut, unix_now(), &mut connection.lines);
             }
-            if connection.is_abandoned {
-                connection.server.report_abandoned(&connection.peer.to_string());
-            }
             ended
         })
     }

@@ -66,6 +66,23 @@ impl MockEngine {
         })
     }
 
+    /// Starts a mock with the running container `shop`. `log` answers the requests for its log.
+    pub fn with_one_log(driver: &str, log: impl Fn(&str) -> Reply + Send + Sync + 'static) -> MockEngine {
+        let inspected = json!({
+            "Id": "shop",
+            "Name": "/shop",
+            "State": { "Status": "running" },
+            "HostConfig": { "LogConfig": { "Type": driver, "Config": {} } },
+        });
+        let listed = json!([{ "Id": "shop", "Names": ["/shop"], "State": "running" }]);
+        MockEngine::with_containers(listed, move |path| match path.split('?').next()? {
+            "/events" => Some(Reply::Hang(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n".to_vec())),
+            "/containers/shop/json" => Some(Reply::Json(200, inspected.clone())),
+            "/containers/shop/logs" => Some(log(path)),
+            _ => None,
+        })
+    }
+
     /// Its socket.
     pub fn socket(&self) -> PathBuf {
         self.dir.path().join("engine.sock")
@@ -91,6 +108,21 @@ impl MockEngine {
 pub fn version() -> Value {
     json!({ "Version": "20.10.24", "ApiVersion": "1.41", "MinAPIVersion": "1.12",
         "Components": [{ "Name": "Engine" }] })
+}
+
+/// A log response with the lines `order NUMBER`, each with `padding` further bytes. Unless it `ends`, it is that of a follower.
+pub fn log_response(numbers: impl Iterator<Item = u32>, padding: usize, ends: bool) -> Vec<u8> {
+    let mut response = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n".to_vec();
+    for number in numbers {
+        let line = format!("2026-01-27T16:47:00.{:09}Z order {number} {}\n", number + 1, "x".repeat(padding));
+        response.extend(format!("{:x}\r\n\x01\0\0\0", line.len() + 8).bytes());
+        response.extend((line.len() as u32).to_be_bytes());
+        response.extend(format!("{line}\r\n").bytes());
+    }
+    if ends {
+        response.extend(b"0\r\n\r\n");
+    }
+    response
 }
 
 /// Reads a request and returns its path, or `None` at EOF.

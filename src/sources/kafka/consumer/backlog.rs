@@ -61,13 +61,17 @@ impl GroupMember {
         }
     }
 
-    /// Names a backlog in the last message of a stop. The stop itself names a failing source.
+    /// Names a backlog in the last message of a stop. A member that has not joined its group, or that fails, cannot know it.
     pub(super) fn report_unread(&mut self) {
-        let is_due = self.sender.last_read().has_begun() && self.sender.health().failure().is_none();
+        if !self.sender.last_read().has_begun() || !self.joined || self.sender.health().failure().is_some() {
+            return;
+        }
+
         let has_pending = self.assigned.values().any(|state| !state.pending.is_empty());
-        if is_due && (has_pending || self.measure_lag().ok() != Some(0)) {
+        if has_pending || self.measure_lag().ok() != Some(0) {
             self.sender.last_read().report_unread("Kafka", UnreadText::Unknown);
         }
+        self.sender.confirm_last_read();
     }
 
     /// The number of offsets in the assigned partitions that the member has not read.
