@@ -22,6 +22,7 @@ pub mod kubernetes;
 mod lenient;
 pub mod listeners;
 pub mod liveness;
+pub mod log_rotation;
 pub mod mcp;
 pub mod mcp_detection;
 pub mod own_program;

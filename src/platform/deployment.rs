@@ -17,6 +17,7 @@ use crate::lexer::percent::percent_encode;
 use super::api_types::{ContainerDetails, ContainerSummary, PortBinding, PortSummary};
 use super::client::{Client, ClientError, MAX_LIST_BYTES};
 use super::events::ContainerEvent;
+use super::log_rotation::LogRotation;
 use super::replica::Replica;
 
 /// Size limit for an inspect response.
@@ -132,12 +133,8 @@ pub struct Details {
     pub log_driver: Option<String>,
     /// Path of the log file on the engine's host.
     pub log_path: Option<String>,
-    /// Log rotation size in bytes, if set in the container's log options.
-    pub log_rotates_at: Option<u64>,
-    /// Number of log files including the current one, if set in the container's log options.
-    pub log_max_files: Option<u64>,
-    /// Whether rotated log files are compressed, if set in the container's log options.
-    pub log_compress: Option<bool>,
+    /// How the engine rotates the log; `None` if it does not.
+    pub log_rotation: Option<LogRotation>,
     /// Memory limit in bytes; `None` if unlimited.
     pub memory_limit: Option<u64>,
     /// CPU limit in billionths of a CPU; `None` if unlimited.
@@ -622,8 +619,6 @@ impl Deployment {
         let published =
             host.port_bindings.iter().flat_map(|(key, all)| all.iter().map(move |one| (key, one)));
         let ports = published.chain(inspected.config.exposed_ports.iter().map(|(key, none)| (key, none)));
-        let log_options = &host.log_config.options;
-        let log_option = |name: &str| Some(log_options.iter().find(|(key, _)| key == name)?.1.as_str());
         self.details = Some(Box::new(Details {
             ports: ports.filter_map(|(key, binding)| Port::from_binding(key, binding)).collect(),
             publishes_ports: !host.port_bindings.is_empty(),
@@ -635,11 +630,8 @@ impl Deployment {
             tty: inspected.config.tty.unwrap_or(false),
             open_stdin: inspected.config.open_stdin.unwrap_or(false),
             auto_remove: host.auto_remove.unwrap_or(false),
+            log_rotation: LogRotation::find(host.log_config.driver.as_deref(), &host.log_config.options),
             log_driver: host.log_config.driver,
-            // It is safer to expect a rotation too early.
-            log_rotates_at: log_option("max-size").and_then(|size| parse_size(size, 1000)),
-            log_max_files: log_option("max-file").and_then(|files| files.parse().ok()),
-            log_compress: log_option("compress").map(|flag| flag.starts_with(['t', 'T', '1'])),
             // Podman does not report its log file in `LogPath`.
             log_path: inspected.log_path.or(host.log_config.path),
             memory_limit: positive(host.memory),

@@ -3,6 +3,7 @@
 //! * When a response ends or breaks, the next request starts a second before the last record and skips duplicates.
 //! * Reading resumes when an exited container starts, and ends when it is removed.
 //! * Only complete records are sent to the lane.
+//! * At a [`stop`], a response that does not follow shows the end of the log.
 //!
 //! Requests work around these container engine bugs:
 //!
@@ -27,6 +28,7 @@
 //! the `max-file` - 1 rotated files, so the remedy after a rotation depends on their total size:
 //!
 //! * With 512 KiB or more, the reader ends the response, polls while the volume is high, and counts the omitted lines.
+//!   It also does so once backpressure has held up the follower, which may be just before the end of its file.
 //! * With less, as with `max-size` alone, polling would lose more than following, so the response stays open. The
 //!   reader *probes* with `tail=1`, up to four times a second. If the response skips the probed record, that is a gap.
 //!   If it does not reach that record and is idle for a second, the reader requests the log again.
@@ -57,11 +59,13 @@ use crate::input::{DynDecoder, PartitionStart};
 use crate::lexer::percent::percent_encode;
 use crate::net::backoff::Backoff;
 use crate::platform::client::{ReadTimeout, ResponseBody};
-use crate::platform::deployment::{ContainerState, Details};
+use crate::platform::deployment::ContainerState;
 use crate::platform::events::to_seconds;
 use crate::platform::{Client, ClientError, Deployment, EngineProduct};
 use crate::telemetry::failpoint;
 use crate::telemetry::read_counters::GapCause;
+
+mod stop;
 
 /// Bounds for the delay between polls. The delay equals the last request's duration, leaving the engine time for other
 /// work.
@@ -76,6 +80,9 @@ const COALESCE_TIME: (Duration, Duration) = (Duration::from_millis(8), Duration:
 const ROTATION_WINDOW: Duration = Duration::from_secs(5);
 
 const STALL_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How long backpressure may hold up the follower of a rotating log, in all.
+const MAX_HELD_UP: Duration = Duration::from_millis(500);
 
 /// Least rotated text that makes polling safer than following: about what the engine reads ahead for a follower. A poll
 /// misses whatever was rotated away since the last one, which with a single file happens at every rotation.
@@ -174,6 +181,8 @@ struct ReadAttempt {
     needs_standby: bool,
     /// Standby responses for the container's exit, kept while the volume is high.
     standbys: StandbyPool,
+    /// How long its records have waited for the lane.
+    held_up: Duration,
     /// Earliest time of the next probe.
     next_probe: Instant,
     /// When the response jumped backwards, if it has not caught up since.
@@ -297,21 +306,19 @@ impl ApiReader {
         let partition_sender = shared.sender.open(partition, opened);
         let sender = HeartbeatSender::new(partition_sender, container_seed(&container.id), &shared);
         let details = container.details.as_deref();
-        let (history, is_old_engine) = (details.and_then(rotated_history), may_omit_tail(&shared.client()));
-        let is_short = history.is_some_and(|bytes| bytes < MIN_POLLED_HISTORY);
+        let rotation = details.and_then(|details| details.log_rotation);
+        let is_old_engine = may_omit_tail(&shared.client());
+        let is_short = rotation.is_some_and(|rotation| rotation.history_bytes() < MIN_POLLED_HISTORY);
         // If a rotated file is compressed and removed at once, the follower of an old engine usually stalls. Such a log
         // is polled whenever it grows.
-        let stalls = is_short
-            && is_old_engine
-            && details.is_some_and(|details| details.log_compress.unwrap_or(is_local(details)));
+        let stalls = is_short && is_old_engine && rotation.is_some_and(|rotation| rotation.is_compressed);
         // A short line takes three times as many bytes in the file as in the response.
-        let rotates_at =
-            if stalls { Some(1) } else { details.and_then(|details| Some(details.log_rotates_at? / 3)) };
+        let rotates_at = if stalls { Some(1) } else { rotation.map(|rotation| rotation.file_bytes / 3) };
         ApiReader {
             splitter: RecordSplitter::new(terminal, shared.max_line_bytes),
             cursor: ReplayCursor::after(streams)
                 .with_run_boundary(container.last_run_boundary())
-                .with_rewinds(history.is_some() && is_old_engine),
+                .with_rewinds(rotation.is_some() && is_old_engine),
             id: container.id.clone(),
             sender,
             lifecycle,
@@ -319,7 +326,7 @@ impl ApiReader {
             rotates_at,
             keeps_following: is_short && !stalls,
             is_one_file: details.is_some_and(|details| {
-                details.log_driver.as_deref() == Some("json-file") && details.log_rotates_at.is_none()
+                details.log_driver.as_deref() == Some("json-file") && rotation.is_none()
             }),
             tail_search,
             tail_start: None,
@@ -342,7 +349,7 @@ impl ApiReader {
         let Some(_permit) =
             self.sender.with_heartbeats(&self.cursor.streams, shared.acquire_read_permit()).await
         else {
-            return ReadOutcome::Read;
+            return Box::pin(self.stop()).await;
         };
         loop {
             let lifecycle = *self.lifecycle.borrow_and_update();
@@ -357,7 +364,7 @@ impl ApiReader {
             }
             self.splitter.clear();
             let runs = match result {
-                Ok(ResponseEnd::Stop) => return ReadOutcome::Read,
+                Ok(ResponseEnd::Stop) => return Box::pin(self.stop()).await,
                 Ok(ResponseEnd::Again(mode)) => {
                     self.mode = mode;
                     true
@@ -431,7 +438,7 @@ impl ApiReader {
                 }
             };
             if self.sender.with_heartbeats(&streams, again).await.is_none() {
-                return ReadOutcome::Read;
+                return Box::pin(self.stop()).await;
             }
             if self.lifecycle.borrow().removed && self.is_fully_read() {
                 return self.end();
@@ -617,12 +624,17 @@ impl ApiReader {
         Some(body)
     }
 
+    /// The log's path, without `since` and `follow`.
+    fn log_path(&self) -> String {
+        format!("/containers/{}/logs?stdout=1&stderr=1&timestamps=1", percent_encode(&self.id))
+    }
+
     /// Requests the log and reads the response.
     async fn request_log(&mut self) -> Result<ResponseEnd, ClientError> {
         let starts = self.lifecycle.borrow().starts;
         let resumes = self.begin_request();
         let since = self.requested_since;
-        let log = format!("/containers/{}/logs?stdout=1&stderr=1&timestamps=1", percent_encode(&self.id));
+        let log = self.log_path();
         let follows = !self.shared.once && self.mode != RequestMode::Poll;
         let client = self.shared.client();
         let use_standby = follows && self.mode == RequestMode::Follow && self.should_use_standby(&client);
@@ -646,6 +658,7 @@ impl ApiReader {
             window: (Instant::now(), self.sent),
             needs_standby: use_standby,
             standbys: StandbyPool::default(),
+            held_up: Duration::ZERO,
             next_probe: Instant::now(),
             desynced_at: None,
         };
@@ -843,11 +856,7 @@ impl ApiReader {
 
     /// Requests the log's last record, which the followed response must then reach. Returns `false` on shutdown.
     async fn probe(&mut self, attempt: &mut ReadAttempt) -> bool {
-        let path = format!("{}&tail=1&since={}", attempt.log, to_seconds(self.cursor.streams.latest));
-        let request = async {
-            let response = attempt.client.get(&path, ReadTimeout::Enabled).await?;
-            response.error_for_status().await?.read_all(MAX_PROBE_BYTES).await
-        };
+        let request = request_last_record(&attempt.client, &attempt.log, Some(self.cursor.streams.latest));
         let request = Box::pin(tokio::time::timeout(STALL_TIMEOUT, request));
         let Some(response) = self.sender.with_heartbeats(&self.cursor.streams, request).await else {
             return false;
@@ -857,6 +866,12 @@ impl ApiReader {
         }
         attempt.next_probe = Instant::now() + PROBE_INTERVAL;
         true
+    }
+
+    /// Whether the follower has been held up for so long that its next file may not be the current one. Only it can still read
+    /// the log of a removed container.
+    fn may_lag_behind_rotation(&self, attempt: &ReadAttempt) -> bool {
+        self.rotates_at.is_some() && attempt.held_up >= MAX_HELD_UP && !self.lifecycle.borrow().removed
     }
 
     /// Reads a body and sends its records to the lane. If `follows` is set, the body may idle.
@@ -908,9 +923,11 @@ impl ApiReader {
             let size = self.sender.inner.batch_size();
             let time = if body.is_high_volume() { COALESCE_TIME.1 } else { COALESCE_TIME.0 };
             let more = body.read_coalesced(self.splitter.buffer(true), size, time).await;
+            let arrived_at = Instant::now();
             if !self.deliver().await {
                 return Ok(BodyResult::Ended(ResponseEnd::Stop));
             }
+            attempt.held_up += arrived_at.elapsed();
             if self.is_behind() || body.is_high_volume() {
                 attempt.last_lagging = Some(Instant::now());
             }
@@ -926,7 +943,7 @@ impl ApiReader {
             let is_lost = match attempt.desynced_at {
                 // A rewound follower soon returns to the last record.
                 since if self.keeps_following => since.is_some_and(|since| now - since > STALL_TIMEOUT),
-                since => since.is_some() || is_fast,
+                since => since.is_some() || is_fast || self.may_lag_behind_rotation(attempt),
             };
             if follows && is_lost {
                 self.may_have_rotated = true;
@@ -970,22 +987,20 @@ async fn open_with_standby(
     Some((history.body, standby))
 }
 
+/// Requests the last record of a log, unless it is from before `since`.
+async fn request_last_record(
+    client: &Client,
+    log: &str,
+    since: Option<Nanos>,
+) -> Result<Vec<u8>, ClientError> {
+    let path = format!("{log}&tail=1{}", since_query(since));
+    let response = client.get(&path, ReadTimeout::Enabled).await?;
+    response.error_for_status().await?.read_all(MAX_PROBE_BYTES).await
+}
+
 /// The query parameter for a start time.
 fn since_query(since: Option<Nanos>) -> String {
     since.map_or_else(String::new, |since| format!("&since={}", to_seconds(since)))
-}
-
-/// How many bytes of rotated files the engine keeps; `None` if it does not rotate the log.
-fn rotated_history(details: &Details) -> Option<u64> {
-    // The defaults of the logging drivers.
-    let size = details.log_rotates_at.or(is_local(details).then_some(20 << 20))?;
-    let files = details.log_max_files.unwrap_or(if is_local(details) { 5 } else { 1 });
-    Some(size.saturating_mul(files.saturating_sub(1)))
-}
-
-/// Whether the container uses the `local` logging driver, which rotates and compresses by default.
-fn is_local(details: &Details) -> bool {
-    details.log_driver.as_deref() == Some("local")
 }
 
 /// Whether this engine version may omit a container's last lines, and repeat lines after a rotation.

@@ -75,7 +75,7 @@ impl LogFiles {
             origin: container.to_origin(),
             held: held.map(Arc::new),
             start_time,
-            rotates_at: container.details.as_ref().and_then(|details| details.log_rotates_at),
+            rotates_at: container.details.as_ref().and_then(|details| Some(details.log_rotation?.file_bytes)),
             run_boundaries: Arc::default(),
             described: false,
             removed: false,
