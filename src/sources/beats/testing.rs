@@ -3,6 +3,7 @@
 use std::io::Write as _;
 
 use super::frames::Framer;
+use super::part::WindowPart;
 use super::window::Window;
 use crate::input::decode::testing::to_events;
 use crate::input::receiver::Framing as _;
@@ -12,14 +13,35 @@ const LIMIT: usize = 64 << 10;
 
 /// The events of bytes that arrive `step` at a time, up to the first refusal.
 pub fn read(bytes: &[u8], step: usize) -> Vec<serde_json::Value> {
-    let mut framer = Framer::new(LIMIT);
-    let (mut buffer, mut events) = (Vec::new(), Vec::new());
+    read_within(LIMIT, bytes, step)
+}
 
-    for piece in bytes.chunks(step) {
-        buffer.extend_from_slice(piece);
-        while let Ok(Some(length)) = framer.message_len(&buffer) {
-            let Ok(window) = Window::read(&buffer[..length], LIMIT, LIMIT) else { return events };
-            events.extend(to_events(&RelayedDecoder, &window.lines.bytes, usize::MAX));
+/// Like [`read`], with this `max_body`.
+pub fn read_within(limit: usize, bytes: &[u8], step: usize) -> Vec<serde_json::Value> {
+    let mut framer = Framer::new(limit);
+    let mut window = Window::new(limit, LIMIT);
+    let (mut buffer, mut events) = (Vec::new(), Vec::new());
+    let to_events = |part: WindowPart| to_events(&RelayedDecoder, &part.lines.bytes, usize::MAX);
+
+    for arrived in bytes.chunks(step) {
+        buffer.extend_from_slice(arrived);
+        loop {
+            let Ok(found) = framer.message_len(&buffer) else { return events };
+            let Some(length) = found else { break };
+            let mut piece = &buffer[..length];
+            loop {
+                match window.step(&mut piece) {
+                    Ok(true) => events.extend(window.take_full_part().into_iter().flat_map(to_events)),
+                    Ok(false) => break,
+                    Err(_) => return events,
+                }
+            }
+
+            if framer.is_at_end() {
+                events.extend(to_events(
+                    std::mem::replace(&mut window, Window::new(limit, LIMIT)).into_last_part(),
+                ));
+            }
             buffer.drain(..length);
         }
     }

@@ -1,8 +1,8 @@
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use super::frames::Frame;
-use super::testing::{read, window};
+use super::frames::FrameReader;
+use super::testing::{read, read_within, window};
 
 #[test]
 fn an_event_names_its_server_and_keeps_its_fields() {
@@ -34,9 +34,9 @@ fn an_event_names_its_server_and_keeps_its_fields() {
 }
 
 #[test]
-fn another_protocol_or_a_huge_frame_is_refused_by_its_first_bytes() {
-    for start in [&b"G"[..], b"\x16", b"1W", b"2D", b"2C\x7f\0\0\0"] {
-        assert!(Frame::read(start, 1 << 20).is_err(), "{start:?}");
+fn another_protocol_is_refused_by_its_first_bytes() {
+    for mut start in [&b"G"[..], b"\x16", b"1W", b"2D"] {
+        assert!(FrameReader::default().next(&mut start).is_err(), "{start:?}");
     }
 }
 
@@ -45,12 +45,26 @@ proptest! {
 
     #[test]
     fn every_event_arrives_for_any_split(
-        windows in prop::collection::vec((prop::collection::vec("[a2W\"\\\\\nö]{0,20}x", 0..4), any::<bool>()), 1..4),
+        windows in prop::collection::vec((prop::collection::vec("[a2W\"\\\\\nö]{0,20}x", 0..12), any::<bool>()), 1..4),
         step in 1..99usize,
+        max_body in 60..300usize,
     ) {
         let to_event = |text: &String| json!({ "message": text }).to_string();
         let stream = windows.iter().flat_map(|(texts, is_compressed)| window(&Vec::from_iter(texts.iter().map(to_event)), *is_compressed));
-        let found: Value = read(&Vec::from_iter(stream), step).iter().map(|event| event["message"].clone()).collect();
+        let found: Value = read_within(max_body, &Vec::from_iter(stream), step).iter().map(|event| event["message"].clone()).collect();
         prop_assert_eq!(found, windows.into_iter().flat_map(|(texts, _)| texts).collect::<Value>());
+    }
+
+    #[test]
+    fn an_event_above_the_limit_keeps_its_start_and_its_members(
+        text in "x[a\"\\\\\u{1}ö€]{400,600}",
+        is_compressed: bool,
+        step in 1..99usize,
+    ) {
+        let sent = [json!({ "message": text, "tags": ["last"] }), json!({ "message": "next" })];
+        let events = read_within(400, &window(&sent.map(|event| event.to_string()), is_compressed), step);
+        let kept = events[0]["message"].as_str().unwrap();
+        prop_assert!(kept.len() > 10 && text.starts_with(kept), "{kept}");
+        prop_assert_eq!((&events[0]["tags"], &events[1]["message"]), (&json!(["last"]), &json!("next")));
     }
 }

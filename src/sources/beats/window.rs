@@ -1,142 +1,164 @@
-//! Converts the events that get one ack to lines, with the [unwrapper](crate::input::envelope).
+//! Decodes the frames of a window as a stream, also inside a compressed frame, and divides its events into parts.
+//!
+//! * A window within `max_body` is one part. Where a larger one is divided depends only on its events, so a repetition has the same ids.
+//! * Each step does a bounded amount of work, and the last event is always in the last part.
 
-use std::path::Path;
+use flate2::{Decompress, FlushDecompress, Status};
 
-use super::frames::{Frame, malformed};
-use crate::event::envelope::SENDER_LABEL;
-use crate::event::{NO_TIME, Origin, OutputStream};
-use crate::input::envelope::catalog::CATALOG;
-use crate::input::envelope::fields::{Fields, Value};
-use crate::input::envelope::layout::Part;
-use crate::input::envelope::parts::Parts;
-use crate::input::envelope::unwrapper::{OriginNames, Unwrapped, Unwrapper};
-use crate::input::receiver::relayed_lines::{Line, LineOrigin, Lines, MAX_ENVELOPE_BYTES, to_name};
-use crate::input::receiver::{ContentEncoding, Refusal, buffer_limit};
-use crate::lexer::short_text::lossy_str;
-use crate::lexer::timestamp::parse_rfc3339;
-use crate::sources::container_files::pod_origin;
-use crate::telemetry::receive_counters::RECEIVE;
+use super::event_text::EventText;
+use super::frames::{EVENT_HEADER_LEN, FrameReader, Token, malformed};
+use super::part::WindowPart;
+use crate::input::receiver::{Refusal, SMALL_MESSAGE, buffer_limit};
 
-/// The converted events.
+/// The frames up to the next final ack.
 pub(super) struct Window {
-    pub lines: Lines,
-    /// The sequence number of the last event.
-    pub last: u32,
-    /// Whether an event has a time and a place in a file, so that an equal window is a repetition.
-    pub is_unique: bool,
+    frames: FrameReader,
+    compressed: Option<CompressedFrame>,
+    events: Events,
+}
+
+/// The compressed frame that is arriving.
+struct CompressedFrame {
+    inflater: Decompress,
+    has_ended: bool,
+    /// Decompressed bytes, of which those before `at` are read.
+    plain: Vec<u8>,
+    at: usize,
+    frames: FrameReader,
+}
+
+/// Collects events into parts.
+struct Events {
     max_body: usize,
     max_line_bytes: usize,
-    unwrapper: Unwrapper,
+    /// The header of the event in `text`.
+    sequence: u32,
+    length: usize,
+    text: EventText,
+    part: WindowPart,
+    full_part: Option<WindowPart>,
 }
 
 impl Window {
-    /// Reads complete frames.
-    pub fn read(frames: &[u8], max_body: usize, max_line_bytes: usize) -> Result<Window, Refusal> {
-        let unwrapper = Unwrapper::default();
-        let mut window = Window {
-            lines: Lines::default(),
-            last: 0,
-            is_unique: false,
+    pub fn new(max_body: usize, max_line_bytes: usize) -> Window {
+        let events = Events {
             max_body,
             max_line_bytes,
-            unwrapper,
+            sequence: 0,
+            length: 0,
+            text: EventText::new(max_body),
+            part: WindowPart::new(max_line_bytes),
+            full_part: None,
         };
-        window.add_frames(frames, true)?;
-        Ok(window)
+        Window { frames: FrameReader::default(), compressed: None, events }
     }
 
-    fn add_frames(&mut self, mut rest: &[u8], may_be_compressed: bool) -> Result<(), Refusal> {
-        while !rest.is_empty() {
-            let (frame, length) = Frame::read(rest, self.max_body)?.ok_or_else(malformed)?;
-            rest = &rest[length..];
-            match frame {
-                Frame::Window(_) => {}
-                Frame::Event { sequence, json } => {
-                    self.last = sequence;
-                    self.add_event(json);
-                }
-                Frame::Compressed(packed) if may_be_compressed => {
-                    self.add_frames(&ContentEncoding::Zlib.decompress(packed, self.max_body)?, false)?
-                }
-                Frame::Compressed(_) => return Err(malformed()),
+    /// Decodes a little. Returns `false` once `input` is used up.
+    pub fn step(&mut self, input: &mut &[u8]) -> Result<bool, Refusal> {
+        let Some(compressed) = &mut self.compressed else {
+            match self.frames.next(input)? {
+                None => return Ok(false),
+                Some(Token::Compressed) => self.compressed = Some(CompressedFrame::new()),
+                Some(token) => self.events.add(token, self.frames.is_between_frames())?,
             }
-            if self.lines.bytes.len() > buffer_limit(self.max_body) {
-                return Err(Refusal::too_large(self.max_body));
-            }
+            return Ok(true);
+        };
+
+        let mut plain = &compressed.plain[compressed.at..];
+        if let Some(token) = compressed.frames.next(&mut plain)? {
+            compressed.at = compressed.plain.len() - plain.len();
+            self.events.add(token, compressed.frames.is_between_frames())?;
+            return Ok(true);
+        }
+
+        let used = compressed.inflate(self.frames.body_in(input))?;
+        self.frames.take_body(input, used);
+        if used > 0 || !compressed.plain.is_empty() {
+            return Ok(true);
+        }
+        if input.is_empty() && !self.frames.is_between_frames() {
+            return Ok(false);
+        }
+        if !compressed.has_ended || !compressed.frames.is_between_frames() {
+            return Err(Refusal::unreadable("a compressed frame is incomplete"));
+        }
+        self.compressed = None;
+        Ok(true)
+    }
+
+    /// The size of the events that it holds.
+    pub fn held_bytes(&self) -> usize {
+        self.events.part.frame_bytes + self.events.text.json.len()
+    }
+
+    /// Removes a part that further events follow. Call it after each step.
+    pub fn take_full_part(&mut self) -> Option<WindowPart> {
+        self.events.full_part.take()
+    }
+
+    pub fn into_last_part(self) -> WindowPart {
+        self.events.part
+    }
+}
+
+impl CompressedFrame {
+    fn new() -> CompressedFrame {
+        CompressedFrame {
+            inflater: Decompress::new(true),
+            has_ended: false,
+            plain: Vec::with_capacity(SMALL_MESSAGE),
+            at: 0,
+            frames: FrameReader::default(),
+        }
+    }
+
+    /// Replaces the decompressed bytes with the next ones, and returns how much of `packed` is used.
+    fn inflate(&mut self, packed: &[u8]) -> Result<usize, Refusal> {
+        self.plain.clear();
+        self.at = 0;
+        if self.has_ended {
+            return Ok(packed.len());
+        }
+
+        let before = self.inflater.total_in();
+        let status = self.inflater.decompress_vec(packed, &mut self.plain, FlushDecompress::None);
+        let status = status
+            .map_err(|error| Refusal::unreadable(format!("a frame cannot be decompressed: {error}")))?;
+        self.has_ended = status == Status::StreamEnd;
+        Ok((self.inflater.total_in() - before) as usize)
+    }
+}
+
+impl Events {
+    fn add(&mut self, token: Token<'_>, ends_frame: bool) -> Result<(), Refusal> {
+        match token {
+            Token::Window(_) => return Ok(()),
+            Token::Compressed => return Err(malformed()),
+            Token::Event { sequence, length } => self.begin_event(sequence, length),
+            Token::Body(piece) => self.text.push(piece),
+        }
+
+        if ends_frame {
+            self.part.add_event(
+                self.sequence,
+                &self.text.json,
+                EVENT_HEADER_LEN + self.length,
+                self.text.is_truncated,
+            );
+            self.text.json.clear();
         }
         Ok(())
     }
 
-    fn add_event(&mut self, json: &[u8]) {
-        let mut whole = Line {
-            text: json,
-            is_json: false,
-            is_truncated: false,
-            stream: OutputStream::None,
-            time: NO_TIME,
-        };
-        let text = lossy_str(json);
-        // A refusal would make the client send this event for ever.
-        let Some(fields) = Fields::parse(&text) else {
-            RECEIVE.not_json.add(1);
-            return self.lines.push(&LineOrigin::default(), &whole, self.max_line_bytes);
-        };
-
-        // A blank line of a file may continue a record. Any other event without text has its content in its fields.
-        let is_of_file = fields.get("log.offset").is_some();
-        let message = fields.member("message").and_then(Value::as_str);
-        let has_message = message.is_some_and(|text| is_of_file || !text.trim_ascii().is_empty());
-
-        let mut parts = Parts { fields, layout: &CATALOG.unlisted.layout };
-        let time = parts.take(Part::Time, |value| parse_rfc3339(value.as_str()?.as_bytes()));
-        self.is_unique |= time.is_some() && is_of_file;
-        let Unwrapped { line, origin, stream, level, .. } = self.unwrapper.unwrap(&mut parts);
-        let origin = to_origin(origin, &parts.fields);
-        whole.time = time.unwrap_or(NO_TIME);
-        whole.stream = stream;
-
-        let mut envelope = Vec::with_capacity(json.len());
-        parts.fields.write(&mut envelope);
-        match line {
-            Some(line) if has_message && level.is_none() && envelope.len() <= MAX_ENVELOPE_BYTES => {
-                let origin =
-                    LineOrigin { origin, envelope: String::from_utf8(envelope).expect("JSON is UTF-8") };
-                self.lines.push(&origin, &Line { text: line.as_bytes(), ..whole }, self.max_line_bytes);
-            }
-            _ => self.lines.push(&origin.into(), &whole, self.max_line_bytes),
+    fn begin_event(&mut self, sequence: u32, length: usize) {
+        let is_full = self.part.frame_bytes + EVENT_HEADER_LEN + length > self.max_body
+            || self.part.lines.bytes.len() > buffer_limit(self.max_body);
+        if is_full && self.part.lines.events > 0 {
+            self.full_part = Some(std::mem::replace(&mut self.part, WindowPart::new(self.max_line_bytes)));
         }
+
+        self.sequence = sequence;
+        self.length = length;
+        self.text.begin(length);
     }
-}
-
-/// Completes the unwrapper's names with what only a Beat's events have.
-fn to_origin(names: OriginNames<'_>, fields: &Fields<'_>) -> Origin {
-    let text = |name| fields.get(name).and_then(Value::as_str);
-    let name = |field| to_name(text(field).unwrap_or_default());
-
-    let mut origin = if text("kubernetes.pod.name").is_some() {
-        let [namespace, pod, uid, container] = [
-            "kubernetes.namespace",
-            "kubernetes.pod.name",
-            "kubernetes.pod.uid",
-            "kubernetes.container.name",
-        ]
-        .map(name);
-        pod_origin(&namespace, &pod, &uid, &container)
-    } else {
-        let file = || Path::new(text("log.file.path")?.rsplit('\\').next()?).file_stem()?.to_str();
-        Origin {
-            deployment: names
-                .deployment
-                .as_deref()
-                .or_else(file)
-                .or_else(|| text("@metadata.beat"))
-                .map(to_name),
-            template: names.template.as_deref().map(to_name),
-            container: names.container.as_deref().map(to_name),
-            labels: vec![(SENDER_LABEL.to_owned(), [name("host.name"), name("log.file.path")].join(":"))],
-            ..Origin::default()
-        }
-    };
-    origin.image = text("container.image.name").map(to_name);
-    origin
 }
