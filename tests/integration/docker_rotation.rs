@@ -24,7 +24,7 @@ fn the_file_that_a_follower_would_skip_is_read() {
                 Reply::Hang(log_response((0..2560).chain(LINES - 10..LINES), PADDING, false))
             }
         });
-        let mut run = SourceRun::new(json!({ "docker": { "all": true } }));
+        let mut run = SourceRun::new(json!({ "docker": { "targets": ["shop"] } }));
         run.pipeline["stages"] = json!([]);
         let process = run.command().env("DOCKER_HOST", &engine.host()).start();
 

@@ -155,13 +155,13 @@ fn stop_behind_a_slow_engine(run: &SourceRun, answer: fn(&str) -> Reply) -> Proc
 
 #[test]
 fn lines_that_an_engine_has_not_sent_are_delivered_or_reported() {
-    let run = patient(json!({ "docker": { "all": true } }));
+    let run = patient(json!({ "docker": { "targets": ["shop"] } }));
     assert_nothing_left(stop_behind_a_slow_engine(&run, |path| {
         Reply::Bytes(log_response(if path.contains("tail=1") { 2..3 } else { 0..3 }, 0, true))
     }));
     assert_eq!(run.stored().len(), 3);
 
-    let mut run = SourceRun::new(json!({ "docker": { "all": true } }));
+    let mut run = SourceRun::new(json!({ "docker": { "targets": ["shop"] } }));
     run.pipeline["shutdown"] = json!("4s");
     stop_behind_a_slow_engine(&run, |_| Reply::Hang(Vec::new()))
         .assert_stderr_contains("an unknown rest not read from shop");

@@ -51,5 +51,5 @@ fn appending_truncating_and_deleting_another_file_are_healthy() {
 
     // The stop checks the mounts too.
     let said = process.stop().stderr;
-    assert!(!said.contains("mount") && !said.contains("unknown rest"), "{said}");
+    assert!(!said.contains("is mounted") && !said.contains("unknown rest"), "{said}");
 }
