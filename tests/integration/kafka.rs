@@ -234,6 +234,19 @@ fn failed_transaction_does_not_wait_for_its_unsent_records() {
     assert_exactly_once(&messages(&kafka::read(&broker, &topic, 200)), &wanted("line", 0..200));
 }
 
+#[test]
+#[ignore = "needs kafka"]
+fn a_job_fails_if_one_of_its_topics_is_missing() {
+    let (broker, dir, topic) = (kafka::shared(), test_dir(), unique("mcpp-job"));
+    create_with(&broker, &topic, 1, &[]);
+    let run = |topics: &str| {
+        mcpp(["run", "--once", &from_kafka(dir.path(), &broker, topics, &unique("group"))]).output()
+    };
+
+    run(&topic).assert_code(0);
+    run(&format!("{topic}, {topic}-none")).assert_code(1).assert_stderr_contains("check `topics`");
+}
+
 /// Creates a topic with custom settings.
 fn create_with(broker: &str, topic: &str, partitions: i32, settings: &[(&str, &str)]) {
     let admin: AdminClient<DefaultClientContext> =
