@@ -50,8 +50,8 @@ struct Workload<'a> {
     instances: u16,
     policy: Option<&'a Policy>,
     drain: Duration,
-    /// Whether the old replicas stop before the new ones start.
-    is_exclusive: bool,
+    /// Whether the old replicas stop before the new ones start, if the user has chosen a strategy.
+    is_exclusive: Option<bool>,
 }
 
 /// Renders a deployment, with the replicas of `group` if it has one.
@@ -91,7 +91,7 @@ pub fn render(
     server.variables = plain;
     let (template, secrets) = (&request.template_name, secrets.into_keys().collect());
     let name = request.name.as_ref().unwrap_or(template);
-    let is_exclusive = group.is_some_and(|group| group.is_exclusive == Some(true));
+    let is_exclusive = group.and_then(|group| group.is_exclusive);
     let workload = Workload { name, template, server, secrets, instances, policy, drain, is_exclusive };
     let documents = match target {
         RenderTarget::Kubernetes(namespace) => {

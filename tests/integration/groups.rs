@@ -554,6 +554,31 @@ fn rendered_files_have_no_secret_and_say_what_they_lack() {
 }
 
 #[test]
+fn a_named_volume_is_a_claim_that_servers_can_share() {
+    let render = |flags: &str| {
+        without_engine(&format!("--port 8000 {flags} --render kubernetes"), "")
+            .assert_code(0)
+            .text()
+            .to_owned()
+    };
+    let claims = |file: &str| {
+        let claims = file.split("---\n").filter(|document| document.contains("kind: PersistentVolumeClaim"));
+        Vec::from_iter(claims.map(str::to_owned))
+    };
+
+    let single = render("-v data:/data -v data:/copy:ro");
+    for part in ["claimName: data", "type: Recreate", "fsGroup: 1000", "readOnly: true", "podAffinity"] {
+        assert_eq!(single.matches(part).count(), 1, "{part} in {single}");
+    }
+    for flags in ["-v data:/data --instances 3", "-v data:/data:ro", "-v data:/data --strategy rolling"] {
+        let other = render(flags);
+        assert!(other.contains("type: RollingUpdate") && !other.contains("PodDisruptionBudget"), "{other}");
+        assert_eq!((claims(&other).len(), claims(&other)), (1, claims(&single)));
+    }
+    assert_eq!(claims(&render("-v my_data:/a -v my-data:/b")).len(), 2);
+}
+
+#[test]
 #[ignore = "needs docker, python"]
 fn a_balancer_fails_a_call_that_its_client_cancels_or_leaves() {
     let site = Site::replicas(docker());

@@ -1,10 +1,16 @@
-//! The Deployment, Service, autoscaler and disruption budget of a server.
+//! The Deployment, Service, claims, autoscaler and disruption budget of a server.
+//!
+//! A named volume is a claim that depends only on the volume's name, so the files of servers that share it agree. Every
+//! storage class can mount it on one node, so its pods run together, as its containers do on an engine.
+
+use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Workload, escape_dollars};
 use crate::deploy::host::Host;
-use crate::deploy::spec::{Limits, MountSource};
+use crate::deploy::spec::{Limits, MountSource, MountSpec};
 use crate::platform::deployment::TEMPLATE;
 use crate::platform::group::{Algorithm, Policy, ScaleTrigger};
 use crate::platform::probe;
@@ -16,12 +22,31 @@ const PRE_STOP: u64 = 5;
 /// Seconds that a server may take to open its port.
 const STARTUP: u64 = 300;
 
+/// The storage that a claim requests.
+const CLAIM_SIZE: &str = "10Gi";
+
 /// A name that is valid for a Service, and so for the other objects.
 fn to_object_name(name: &str) -> String {
     let name: String =
         name.chars().map(|c| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' }).collect();
     let prefix = if name.starts_with(|c: char| c.is_ascii_lowercase()) { "" } else { "mcp-" };
     format!("{:.63}", format!("{prefix}{name}")).trim_end_matches('-').to_owned()
+}
+
+/// The name of a volume's claim. A changed name gets a hash, so that `my_data` and `my-data` stay two volumes.
+fn to_claim_name(volume: &str) -> String {
+    let name = to_object_name(volume);
+    if name == volume { name } else { format!("{name:.56}-{:06x}", xxh3_64(volume.as_bytes()) >> 40) }
+}
+
+/// The label of the pods that mount a claim.
+fn claim_label(claim: &str) -> String {
+    format!("volume.mcpp/{claim}")
+}
+
+/// The claims of a server's named volumes.
+fn claims(workload: &Workload<'_>) -> BTreeSet<String> {
+    workload.server.mounts.iter().filter_map(|mount| mount.source.volume_name()).map(to_claim_name).collect()
 }
 
 /// A text as far as it is valid as a label's value.
@@ -47,13 +72,21 @@ pub(super) fn manifests(
     let autoscaler =
         workload.policy.and_then(|policy| autoscaler(&name, policy, workload.server.limits, notes));
     // A selector cannot change, so it has only the name.
-    let pod_labels = json!({ "app.kubernetes.io/name": name, "mcpp.collect": "true", TEMPLATE: to_label_value(workload.template) });
+    let mut pod_labels = json!({ "app.kubernetes.io/name": name, "mcpp.collect": "true", TEMPLATE: to_label_value(workload.template) });
+    let claims = claims(workload);
+    for claim in &claims {
+        pod_labels[claim_label(claim)] = "true".into();
+    }
+    let has_replicas = workload.instances > 1 || autoscaler.is_some();
+    // A single server may expect to be the only writer of its data, also during an update.
+    let is_writing = |mount: &MountSpec| mount.source.volume_name().is_some() && !mount.is_read_only();
+    let is_only_writer = !has_replicas && workload.server.mounts.iter().any(is_writing);
     let annotations = workload.server.labels.get(probe::LABEL).map(|url| json!({ probe::LABEL: url }));
     let deployment = json!({
         // Applying the file again would reset the autoscaler's number.
         "replicas": autoscaler.is_none().then_some(workload.instances),
         "selector": { "matchLabels": labels },
-        "strategy": match workload.is_exclusive {
+        "strategy": match workload.is_exclusive.unwrap_or(is_only_writer) {
             true => json!({ "type": "Recreate" }),
             false => json!({ "type": "RollingUpdate", "rollingUpdate": { "maxSurge": "100%", "maxUnavailable": 0 } }),
         },
@@ -65,9 +98,24 @@ pub(super) fn manifests(
     let service =
         json!({ "selector": labels, "ports": Value::from_iter(ports), "sessionAffinity": "ClientIP" });
     let mut all = vec![object("apps/v1", "Deployment", deployment), object("v1", "Service", service)];
-    if workload.instances > 1 || autoscaler.is_some() {
+    for claim in &claims {
+        all.push(json!({
+            "apiVersion": "v1",
+            "kind": "PersistentVolumeClaim",
+            "metadata": { "name": claim, "namespace": namespace },
+            "spec": { "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": CLAIM_SIZE } } },
+        }));
+        notes.push(format!(
+            "the claim {claim} starts empty, with {CLAIM_SIZE} of the default storage class, and its pods run on one node; \
+             `kubectl delete -f` deletes its data too"
+        ));
+    }
+    // Pods that must stay together cannot leave a node one at a time, so a budget would block its drain.
+    if has_replicas && claims.is_empty() {
         let budget = json!({ "maxUnavailable": 1, "selector": { "matchLabels": labels } });
         all.push(object("policy/v1", "PodDisruptionBudget", budget));
+    }
+    if has_replicas {
         notes.push(
             "a Service keeps sessions by client address, not by Mcp-Session-Id; behind an ingress or a shared address, \
              run the server stateless or route by that header"
@@ -99,9 +147,20 @@ fn pod(workload: &Workload<'_>, name: &str, labels: &Value, host: &Host, notes: 
     let secret = secret
         .map(|key| json!({ "name": key, "valueFrom": { "secretKeyRef": { "name": name, "key": key } } }));
     let (mut volumes, mut mounts, mut emptied) = (Vec::new(), Vec::new(), Vec::new());
+    let claims = claims(workload);
+    for claim in &claims {
+        volumes.push(json!({ "name": claim, "persistentVolumeClaim": { "claimName": claim } }));
+    }
     for mount in &server.mounts {
-        if matches!(&mount.source, MountSource::Path(path) if host.is_managed(path)) {
-            let volume = format!("scratch-{}", volumes.len() + 1);
+        if let Some(volume) = mount.source.volume_name() {
+            let read_only = mount.is_read_only().then_some(true);
+            mounts.push(
+                json!({ "name": to_claim_name(volume), "mountPath": mount.target, "readOnly": read_only }),
+            );
+        } else if matches!(&mount.source, MountSource::Path(path) if host.is_managed(path)) {
+            let mut names = (1..=volumes.len() + 1).map(|number| format!("scratch-{number}"));
+            let is_free = |name: &String| volumes.iter().all(|volume| volume["name"] != *name);
+            let volume = names.find(is_free).unwrap_or_default();
             mounts.push(json!({ "name": volume, "mountPath": mount.target }));
             volumes.push(json!({ "name": volume, "emptyDir": {} }));
             emptied.push(mount.target.as_str());
@@ -111,7 +170,7 @@ fn pod(workload: &Workload<'_>, name: &str, labels: &Value, host: &Host, notes: 
     }
     if !emptied.is_empty() {
         notes.push(format!(
-            "{} start empty in each pod; use a PersistentVolumeClaim for data",
+            "{} start empty in each pod; mount a named volume to keep data",
             emptied.join(" and ")
         ));
     }
@@ -121,17 +180,26 @@ fn pod(workload: &Workload<'_>, name: &str, labels: &Value, host: &Host, notes: 
     });
     let (period, failures) = (policy.check_interval.0.as_secs(), u64::from(policy.max_failures));
     let probe = |period: u64, failures: u64| json!({ "tcpSocket": { "port": server.ports[0].container_port }, "periodSeconds": period, "failureThreshold": failures });
+    let node = "kubernetes.io/hostname";
+    let spread = json!([{
+        "maxSkew": 1,
+        "topologyKey": node,
+        "whenUnsatisfiable": "ScheduleAnyway",
+        "labelSelector": { "matchLabels": labels },
+    }]);
+    let together = claims.iter().map(|claim| json!({ "topologyKey": node, "labelSelector": { "matchLabels": { claim_label(claim): "true" } } }));
+    let affinity = json!({ "podAffinity": { "requiredDuringSchedulingIgnoredDuringExecution": Value::from_iter(together) } });
+    // A new volume belongs to root.
+    let ownership = json!({ "fsGroup": POD_USER, "fsGroupChangePolicy": "OnRootMismatch" });
+    let has_claims = !claims.is_empty();
     json!({
         "automountServiceAccountToken": false,
         // A Service named `mcp` would set MCP_PORT.
         "enableServiceLinks": false,
         "terminationGracePeriodSeconds": PRE_STOP + workload.drain.as_secs().clamp(1, 86_400),
-        "topologySpreadConstraints": [{
-            "maxSkew": 1,
-            "topologyKey": "kubernetes.io/hostname",
-            "whenUnsatisfiable": "ScheduleAnyway",
-            "labelSelector": { "matchLabels": labels },
-        }],
+        "topologySpreadConstraints": (!has_claims).then_some(spread),
+        "affinity": has_claims.then_some(affinity),
+        "securityContext": has_claims.then_some(ownership),
         "volumes": volumes,
         "containers": [{
             "name": "server",
