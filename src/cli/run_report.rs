@@ -108,12 +108,6 @@ pub(super) fn report_problems(outcome: &RunOutcome, store: Option<&DlqLocation>)
                 "sink {name}: {refused} non-numeric values or events with an implausible time were not counted"
             ));
         }
-        let late = counters.late.get();
-        if late > 0 {
-            print_notice(&format!(
-                "sink {name}: {late} events arrived after their window closed; see `late` and `lateness`"
-            ));
-        }
     }
     if outcome.truncated > 0 {
         print_notice(&format!("{} records were too long and were truncated", outcome.truncated));

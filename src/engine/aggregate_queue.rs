@@ -186,18 +186,30 @@ impl AggregateQueues {
 pub(super) struct OrphanedEvents(HashMap<String, SavedQueue>);
 
 impl OrphanedEvents {
-    /// Finds orphaned events and warns about them. `aggregating` names the branches with an aggregator, `branches` all
-    /// branches.
+    /// Finds orphaned events and warns about them. `results` are those of windows that no stage continues, by the name of
+    /// their sink, and join that sink's queue. `branches` names all branches.
     pub(super) fn find(
         saved: &Checkpoint,
         queues: &[AggregateQueues],
-        aggregating: &[&str],
+        results: Vec<(&str, Vec<EmittedEvent>)>,
         branches: &[&str],
     ) -> OrphanedEvents {
-        let is_used =
-            |name: &str| queues.iter().flat_map(AggregateQueues::all).any(|queue| queue.sink == name);
-        let orphaned = saved.made.iter().filter(|(name, made)| !made.lines.is_empty() && !is_used(name));
-        let orphaned: HashMap<_, _> = orphaned.map(|(name, queue)| (name.clone(), queue.clone())).collect();
+        let queue_of =
+            |name: &str| queues.iter().flat_map(AggregateQueues::all).find(|queue| queue.sink == name);
+        let mut orphaned = Checkpoint { made: saved.made.clone(), ..Checkpoint::default() };
+        for (name, events) in results {
+            if let Some(queue) = queue_of(name) {
+                queue.push_emitted(events);
+            } else {
+                // The queue's epoch alone makes the ids unique.
+                let queue = AggregateQueue::new("", name, true, saved.made.get(name));
+                queue.push_emitted(events);
+                queue.save(&mut orphaned);
+            }
+        }
+
+        let mut orphaned = orphaned.made;
+        orphaned.retain(|name, queue| !queue.lines.is_empty() && queue_of(name).is_none());
         for (name, queue) in &orphaned {
             let events = queue.lines.len();
             let why = match branches.contains(&name.as_str()) {
@@ -207,17 +219,6 @@ impl OrphanedEvents {
                 false => "which is not configured; they are kept, restore the sink to deliver them",
             };
             tracing::warn!("{events} events from an aggregating stage are queued for sink `{name}`, {why}");
-        }
-        for (name, aggregate) in saved.folds.iter().filter(|(name, _)| !aggregating.contains(&name.as_str()))
-        {
-            if let Some(events) = crate::stages::aggregator::parse_saved(&aggregate.get())["events"]
-                .as_u64()
-                .filter(|events| *events > 0)
-            {
-                tracing::warn!(
-                    "{events} events counted in open windows are discarded: sink `{name}` no longer has an aggregating stage"
-                );
-            }
         }
         OrphanedEvents(orphaned)
     }

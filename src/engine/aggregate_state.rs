@@ -30,6 +30,7 @@ use crate::event::{Nanos, is_container_id, unix_now};
 use crate::metrics::MetricsSnapshot;
 use crate::output::{AnySink, SendError};
 use crate::plan::Branch;
+use crate::stages::aggregate::close_saved_windows;
 use crate::stages::aggregator::{AggregationProblems, ExistingContainers, PartitionWatermark, Watermark};
 use crate::telemetry::BranchCounters;
 
@@ -48,6 +49,25 @@ fn merge(branches: &[Branch], into: &mut AggregateDeltas, from: &mut AggregateDe
             None => *into = Some(delta),
         }
     }
+}
+
+/// Whether the branch's aggregator continues the windows of a saved total.
+fn continues(branch: &Branch, total: &SavedAggregate) -> bool {
+    branch.aggregator().is_some_and(|aggregator| aggregator.continues(&total.get()))
+}
+
+/// The name under which a branch's total was saved: its own, or that of a removed sink if this is the only new sink with the
+/// same windows.
+fn saved_name<'a>(branch: &Branch, branches: &[Branch], saved: &'a Checkpoint) -> Option<&'a str> {
+    if let Some((name, _)) = saved.folds.get_key_value(&branch.name) {
+        return Some(name);
+    }
+    let removed = saved.folds.iter().filter(|(name, _)| branches.iter().all(|other| other.name != **name));
+    let [(name, total)] = Vec::from_iter(removed.filter(|(_, total)| continues(branch, total)))[..] else {
+        return None;
+    };
+    let is_heir = |other: &&Branch| !saved.folds.contains_key(&other.name) && continues(other, total);
+    (branches.iter().filter(is_heir).count() == 1).then_some(name)
 }
 
 /// The id of the container whose log or events a partition has.
@@ -144,14 +164,21 @@ impl AggregateStore {
         resumable: bool,
         stop: watch::Receiver<bool>,
     ) -> AggregateStore {
-        let aggregating: Vec<&str> =
-            branches.iter().filter(|b| b.aggregator.is_some()).map(|b| b.name.as_str()).collect();
+        let folds: Vec<Option<&str>> =
+            branches.iter().map(|branch| saved_name(branch, branches, saved)).collect();
+        let mut results = Vec::new();
+        for (name, total) in &saved.folds {
+            let heir = branches.iter().zip(&folds).find(|(_, fold)| **fold == Some(name));
+            if !heir.is_some_and(|(branch, _)| continues(branch, total)) {
+                results.push((name.as_str(), close_saved_windows(&total.get())));
+            }
+        }
         let names: Vec<&str> = branches.iter().map(|b| b.name.as_str()).collect();
-        let orphaned = OrphanedEvents::find(saved, &queues, &aggregating, &names);
+        let orphaned = OrphanedEvents::find(saved, &queues, results, &names);
+
         let start = |((branch, queues), counters): ((&Branch, AggregateQueues), &Arc<BranchCounters>)| {
-            let state = branch
-                .aggregator()?
-                .restore(saved.folds.get(&branch.name).map(SavedAggregate::get).as_deref());
+            let total = saved_name(branch, branches, saved).map(|name| saved.folds[name].get());
+            let state = branch.aggregator()?.restore(total.as_deref());
             let (watermarks, counters) = (HashMap::new(), counters.clone());
             Some(AggregateTotal {
                 state,

@@ -335,8 +335,7 @@ pub const INTERNAL: &[MetricInfo] = &[
         "mcpp_sink_late_events_total",
         SINK,
         "Events that arrived after their `aggregate` window had closed.",
-    )
-    .alert("increasing: raise `lateness` in `aggregate`, or check why the logs are delayed"),
+    ),
     counter(
         "mcpp_sink_overflow_events_total",
         SINK,

@@ -3,21 +3,23 @@
 //! * Windows use event time; the [`Watermark`] decides when they close.
 //! * The engine counts each event exactly once and restores open windows after a restart; see
 //!   [`aggregator`](super::aggregator).
+//! * By default every event is in a result: that of its window, a correction of it, or one of [`saved_windows`].
 //! * The number of groups, the number of open windows and the state of each are bounded.
 
-use serde_json::json;
 use serde_json::value::{RawValue, to_raw_value};
+use serde_json::{Value as Json, json};
 
 use super::StageKind;
 use super::aggregator::{
     AggregationProblems, Aggregator, EmittedEvent, LateEvent, OwnedValue, PartitionWatermark, Watermark,
+    parse_saved,
 };
 use crate::config::{Diags, Settings};
 use crate::event::reducer::Reducer;
 use crate::event::{Batch, Field, FieldType, NO_TIME, Nanos, Presence, Row, RowFlags, SECOND, Schema};
 use crate::expr::field_refs::{self, FieldNames};
 use crate::skipping::{PushdownHint, StageLiterals};
-use crate::sorting::SharedSort as _;
+use crate::sorting::{IntoMap as _, SharedSort as _};
 use crate::stages::watch::{StepList, Steps};
 use std::sync::Arc;
 
@@ -28,6 +30,7 @@ mod function;
 mod group_key;
 mod late_events;
 mod quantiles;
+mod saved_windows;
 mod settings;
 mod window;
 
@@ -37,6 +40,7 @@ pub use function::AggregateFunction;
 use group_key::GroupKey;
 pub use group_key::{as_number, owned_value};
 use late_events::{LatenessBound, LatenessBounds, min_bound};
+pub use saved_windows::close_saved_windows;
 use settings::{AggregateSettings, LatePolicy};
 use window::{Window, WindowKind, WindowRules, Windows};
 
@@ -138,6 +142,19 @@ pub struct OpenWindows {
     problems: AggregationProblems,
 }
 
+impl OpenWindows {
+    fn new(closed: Nanos, late_emissions: u64) -> OpenWindows {
+        OpenWindows {
+            windows: Windows::default(),
+            closed,
+            late: Windows::default(),
+            late_emissions,
+            retained: Vec::new(),
+            problems: AggregationProblems::default(),
+        }
+    }
+}
+
 impl Aggregate {
     /// Identifies the settings that saved windows must match to be restored.
     fn fingerprint(&self) -> String {
@@ -150,11 +167,46 @@ impl Aggregate {
     }
 
     /// Whether the partition's own watermark has passed the window's close time. This makes results independent of how
-    /// the input was read. Always false for sliding and session windows, which accept events as long as they are open.
+    /// the input was read. Always false for sliding and session windows and if late events are kept: an open window then
+    /// accepts every event.
     fn has_passed(&self, watermark: Nanos, closes_at: Nanos) -> bool {
         let shape = self.rules.kind;
         let is_tumbling = matches!(shape, WindowKind::Grid { .. }) && !shape.overlaps();
-        is_tumbling && watermark != NO_TIME && closes_at <= watermark.saturating_sub(self.lateness)
+        is_tumbling
+            && !self.late.keeps()
+            && watermark != NO_TIME
+            && closes_at <= watermark.saturating_sub(self.lateness)
+    }
+
+    /// Reads a total that was saved with the same windows, accumulators and groups.
+    fn read_saved(&self, saved: &Json) -> Option<OpenWindows> {
+        if saved["version"] != VERSION || saved["shape"] != self.fingerprint() {
+            return None;
+        }
+        let windows = |name: &str| Windows::from_json(&self.rules, &saved[name]);
+        Some(OpenWindows {
+            windows: windows("open")?,
+            late: windows("late")?,
+            ..OpenWindows::new(saved["closed"].as_i64()?, saved["made_late"].as_u64()?)
+        })
+    }
+
+    /// Removes the late events, and returns a correction for each closed window that missed some.
+    fn take_corrections(&self, total: &mut OpenWindows) -> Vec<EmittedEvent> {
+        // Open windows have counted theirs.
+        let missed = if self.rules.kind.overlaps() { total.closed } else { Nanos::MAX };
+        let late = std::mem::take(&mut total.late);
+        self.corrections(total, late, missed)
+    }
+
+    /// The events that add `panes` to their windows that end by `until`.
+    fn corrections(&self, total: &mut OpenWindows, mut panes: Windows, until: Nanos) -> Vec<EmittedEvent> {
+        if panes.len() == 0 {
+            return Vec::new();
+        }
+        total.late_emissions += 1;
+        let windows = panes.close(&self.rules, until, false, &mut NO_TIME.clone());
+        windows.iter().map(|(key, window)| self.event(key, window, Some(total.late_emissions))).collect()
     }
 
     /// Reads an event's input for each accumulator.
@@ -348,42 +400,19 @@ impl Aggregator for Aggregate {
             || delta.retained_bytes > MAX_DELTA_RETAINED_BYTES
     }
 
+    fn continues(&self, saved: &RawValue) -> bool {
+        self.read_saved(&parse_saved(saved)).is_some()
+    }
+
     fn restore(&self, saved: Option<&RawValue>) -> OpenWindows {
-        let none = || OpenWindows {
-            windows: Windows::default(),
-            closed: NO_TIME,
-            late: Windows::default(),
-            late_emissions: 0,
-            retained: Vec::new(),
-            problems: AggregationProblems::default(),
-        };
-        let Some(saved) = saved.map(super::aggregator::parse_saved) else { return none() };
-        let read = || {
-            let windows = |name: &str| Windows::from_json(&self.rules, &saved[name]);
-            Some(OpenWindows {
-                windows: windows("open")?,
-                closed: saved["closed"].as_i64()?,
-                late: windows("late")?,
-                late_emissions: saved["made_late"].as_u64()?,
-                retained: Vec::new(),
-                problems: AggregationProblems::default(),
-            })
-        };
-        let is_compatible = saved["version"] == VERSION && saved["shape"] == self.fingerprint();
-        match is_compatible.then(read).flatten() {
-            Some(open) => {
-                self.bounds.start(open.closed);
-                open
-            }
-            None => {
-                let events = saved["events"].as_u64().unwrap_or(0);
-                tracing::warn!(events, "`aggregate` settings changed: discarding the open windows");
-                // Closed windows stay closed, because their events were already emitted.
-                let closed = saved["closed"].as_i64().unwrap_or(NO_TIME);
-                self.bounds.start(closed);
-                OpenWindows { closed, ..none() }
-            }
-        }
+        let Some(saved) = saved.map(parse_saved) else { return OpenWindows::new(NO_TIME, 0) };
+        let total = self.read_saved(&saved).unwrap_or_else(|| {
+            // Closed windows stay closed, and `close_saved_windows` has used two numbers at most.
+            let emissions = saved["made_late"].as_u64().map_or(0, |emissions| emissions + 2);
+            OpenWindows::new(saved["closed"].as_i64().unwrap_or(NO_TIME), emissions)
+        });
+        self.bounds.start(total.closed);
+        total
     }
 
     fn add(&self, total: &mut OpenWindows, mut delta: PartialAggregate) {
@@ -417,25 +446,14 @@ impl Aggregator for Aggregate {
     }
 
     fn take_due(&self, total: &mut OpenWindows, watermark: &Watermark<'_>) -> Vec<EmittedEvent> {
-        let ahead = total.windows.drop_from(watermark.now.saturating_add(MAX_AHEAD));
-        if ahead > 0 {
-            total.problems.rejected += ahead;
-            tracing::warn!(
-                "{ahead} events are dated more than a day ahead: they are not counted in any window"
-            );
+        let mut due = self.take_corrections(total);
+        let ahead = total.windows.split_from(&self.rules, watermark.now.saturating_add(MAX_AHEAD));
+        if self.late.keeps() {
+            due.extend(self.corrections(total, ahead, Nanos::MAX));
+        } else {
+            total.problems.rejected += ahead.events();
         }
-        let mut due = Vec::new();
-        if total.late.len() > 0 {
-            total.late_emissions += 1;
-            // Emit a correction for each closed window that missed events. Open windows have counted theirs.
-            let missed = match self.rules.kind {
-                shape if shape.overlaps() => total.closed,
-                _ => Nanos::MAX,
-            };
-            let mut late = std::mem::take(&mut total.late);
-            let late = late.close(&self.rules, missed, false, &mut NO_TIME.clone());
-            due.extend(late.iter().map(|(key, window)| self.event(key, window, Some(total.late_emissions))));
-        }
+
         let reached = match watermark.current(self.idle) {
             known @ (NO_TIME | Nanos::MAX) => known,
             reached => reached.saturating_sub(self.lateness),
@@ -463,6 +481,7 @@ impl Aggregator for Aggregate {
         let saved = json!({
             "version": VERSION,
             "shape": self.fingerprint(),
+            "fields": self.columns.iter().map(|column| (column.name.clone(), column.text.clone())).into_members(),
             "open": total.windows.to_json(),
             "events": total.windows.events(),
             "closed": total.closed,

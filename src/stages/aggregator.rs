@@ -75,6 +75,11 @@ pub trait Aggregator: Reducer {
         false
     }
 
+    /// Whether a saved total has windows that it continues. The engine emits any others.
+    fn continues(&self, _saved: &RawValue) -> bool {
+        false
+    }
+
     /// Restores the compatible parts of the saved total, or returns an empty total.
     fn restore(&self, saved: Option<&RawValue>) -> Self::Total;
 
@@ -138,6 +143,8 @@ pub trait DynAggregator: DynReducer {
     fn pushdown_hint(&self, input: &Schema, stage_literals: StageLiterals<'_>) -> PushdownHint;
     /// See [`Aggregator::is_large`].
     fn is_large(&self, delta: &AnyAggregate) -> bool;
+    /// See [`Aggregator::continues`].
+    fn continues(&self, saved: &RawValue) -> bool;
     /// See [`Aggregator::restore`].
     fn restore(&self, saved: Option<&RawValue>) -> AnyAggregate;
     /// See [`Aggregator::add`].
@@ -179,6 +186,9 @@ impl<F: Aggregator> DynAggregator for F {
     }
     fn is_large(&self, delta: &AnyAggregate) -> bool {
         Aggregator::is_large(self, delta.downcast_ref().expect(OWN_STATE))
+    }
+    fn continues(&self, saved: &RawValue) -> bool {
+        Aggregator::continues(self, saved)
     }
     fn restore(&self, saved: Option<&RawValue>) -> AnyAggregate {
         Box::new(Aggregator::restore(self, saved))

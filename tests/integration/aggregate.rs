@@ -243,7 +243,7 @@ fn counted(events: &[Value]) -> u64 {
 fn lines_with_a_wrong_date_make_no_other_line_late() {
     let years = ["2062-01-05T10:00:00Z", "2026-06-05T10:00:00Z"];
     for (log, lines) in [
-        // A line from the future is in no window; one from another month gets its own.
+        // A line from the future is emitted as a late one; one from another month gets its own.
         (dated(0..600, |n| (n == 100).then_some(years[0])), 599),
         (dated(0..600, |n| (n == 100).then_some(years[1])), 600),
         (dated(0..600, |n| (n == 0).then_some(years[0])), 599),
@@ -299,7 +299,7 @@ fn a_restart_does_not_change_which_lines_are_late() {
 stages: [ {{ parse: auto }} ]
 sinks:
   rows:
-    stages: [ {{ aggregate: {{ window: 1m, idle: 10m }} }} ]
+    stages: [ {{ aggregate: {{ window: 1m, idle: 10m, late: drop }} }} ]
     file: {{ path: '{1}' }}
 ",
         dir.path().display(),
@@ -571,4 +571,64 @@ fn rows_of_a_renamed_sink_are_reported_and_kept_until_it_returns() {
     };
     wait_until("all rows", || taken().len() >= 30);
     process.stop().assert_code(0);
+}
+
+/// Runs a pipeline once with a data directory, and returns what its console sinks print.
+fn run_once(dir: &Path, sink: &str, stages: &str) -> crate::harness::ProcessOutput {
+    let text = format!(
+        "{{ sources: {{ app: {{ file: {{ paths: [app.log] }} }} }}, stages: [ parse: auto ], \
+         sinks: {{ {sink}: {{ stages: [ {stages} ], console: {{ format: json }} }} }} }}"
+    );
+    write_file(dir, "p.yaml", text);
+    mcpp(["run", "p.yaml", "--once", "--data-dir", "data"]).current_dir(dir).output()
+}
+
+fn total(events: &[Value], field: &str) -> u64 {
+    events.iter().filter_map(|event| event[field].as_u64()).sum()
+}
+
+#[test]
+fn every_line_is_in_a_result_whatever_its_order() {
+    for windows in ["window: 5s", "session: 2s", "window: 10s, every: 5s"] {
+        let dir = test_dir();
+        let mut results = Vec::new();
+        for run in 0..3 {
+            let lines: String = (0..200).map(|n| line_at(n, (n * 7919 + run * 31) % 3000)).collect();
+            append(dir.path().join("app.log"), lines + "2062-01-05T10:00:00Z INFO ahead\n");
+            let stage = format!("aggregate: {{ {windows}, by: user }}");
+            results.extend(run_once(dir.path(), "rows", &stage).assert_code(0).json());
+            // The first run has closed no window before it has read all lines.
+            assert!(run > 0 || counted(&results) >= 200);
+        }
+        let overlap = if windows.contains("every") { 2 } else { 1 };
+        assert_eq!(total(&results, "count"), 3 * 201 * overlap, "{windows}");
+    }
+}
+
+#[test]
+fn open_windows_outlive_a_change_of_the_pipeline() {
+    // The window is open for as long as the test runs, because sessions end only after their pause.
+    const OLD: &str = "aggregate: { session: 1d, by: user, fields: { n: count, took: sum(took) } }";
+    let lines = format!(
+        "{{\"timestamp\":\"{}\",\"msg\":\"m\",\"user\":\"ann\",\"took\":2}}\n",
+        chrono::Utc::now().to_rfc3339()
+    );
+    let changed = ("rows", "aggregate: { window: 1h }");
+    for steps in [
+        vec![changed],
+        vec![("renamed", OLD), ("renamed", "aggregate: { session: 2d }")],
+        vec![("rows", ""), changed],
+        vec![("other", ""), ("other", ""), ("rows", OLD)],
+    ] {
+        let dir = test_dir();
+        append(dir.path().join("app.log"), lines.repeat(3));
+        let mut results = run_once(dir.path(), "rows", OLD).assert_code(0).json();
+        assert!(results.is_empty());
+
+        for (sink, stages) in steps.iter().chain(steps.last()) {
+            results.extend(run_once(dir.path(), sink, stages).json());
+        }
+        assert_eq!((results.len(), total(&results, "n"), total(&results, "took")), (1, 3, 6), "{steps:?}");
+        assert_eq!(results[0]["user"], "ann");
+    }
 }

@@ -28,6 +28,8 @@ const FUNCTIONS: [(&str, AccumulatorKind, bool); 12] = [
 pub struct AggregateFunction {
     /// Name of the output field.
     pub name: String,
+    /// The function as it was written.
+    pub text: String,
     function: &'static str,
     /// Input field; `None` counts events.
     pub field: Option<String>,
@@ -97,7 +99,14 @@ impl AggregateFunction {
             return Err((message, Some(format!("write `{letters}5`, for example"))));
         }
         let field = field.map(str::to_owned);
-        Ok(AggregateFunction { name: name.to_owned(), function, field, number, accumulator: *accumulator })
+        Ok(AggregateFunction {
+            name: name.to_owned(),
+            text: text.to_owned(),
+            function,
+            field,
+            number,
+            accumulator: *accumulator,
+        })
     }
 
     /// Checks the type of the input field and returns the output type.

@@ -34,16 +34,17 @@ const MAX_OVERLAP: i64 = 1_440;
 /// each event is counted once. An event without a timestamp is counted with the previous event of the same container or
 /// file, or at its read time if no event has a timestamp. A window closes once everything before its end has been read.
 ///
-/// An event is late if its container or file has already produced an event later than the end of its window plus
-/// `lateness`, regardless of read speed. Sliding and session windows count it while they are open, so their numbers then
-/// depend on the speed. `late.to` does not forward an event that an overlapping window still counts. A
-/// run with `--once` closes all windows or, with a data directory, those that have ended by the wall clock; events that
-/// a later run finds for them are late. Changing `window`, `every`, `session`, `by` or the functions discards the open
-/// windows.
+/// A late event, whose window has closed, is counted in a further event for that window with `late: true`, which has only the
+/// events that were missed. Add the two for the window's total. A run with `--once` closes all windows or, with a data
+/// directory, those that have ended by the wall clock.
 ///
-/// A line dated over an hour ahead does not make other lines late: the next three records of the container or file must
-/// confirm the jump before earlier windows close. The line itself is counted in the window of its timestamp. A line
-/// more than a day ahead of the wall clock belongs to no window and is counted in `mcpp_sink_refused_values_total`.
+/// Changing `window`, `every`, `session`, `by` or the functions emits the open windows with what they have counted, and their
+/// old fields. A sink that is only renamed continues them. If the stage or its sink is removed, their results wait in the
+/// checkpoint until a sink of that name has the stage again, and each start says so.
+///
+/// A line dated over an hour ahead closes no window: the next three records of the container or file must confirm the jump.
+/// The line itself is counted in the window of its timestamp. If that is more than a day ahead of the wall clock, it is
+/// emitted at once, like a late event.
 ///
 /// | function | gives |
 /// |---|---|
@@ -75,12 +76,13 @@ pub struct AggregateSettings {
     /// Output fields and the functions that compute them. Default: `count: count`.
     #[serde(default = "count")]
     fields: BTreeMap<String, String>,
-    /// How far an event may lag behind others of its container or file and still be counted.
+    /// How long a window stays open after its end, for events that lag behind others of their container or file.
     #[serde(default = "lateness")]
     lateness: Interval,
-    /// How to handle late events: discard them (`drop`, the default), emit an extra event with `late: true` for each window that
-    /// missed them (`keep`), or forward them to another sink (`{ to: NAME }`). `mcpp_sink_late_events_total` always
-    /// counts them.
+    /// How to handle late events: count them (`keep`, the default), discard them (`drop`), or forward them to another sink
+    /// (`{ to: NAME }`). With the last two, an event of a tumbling window is late once its own container or file has passed the
+    /// window's end plus `lateness`, so that results do not depend on the speed of reading. `late.to` does not forward an event
+    /// that an overlapping window still counts.
     #[serde(default)]
     late: LatePolicy,
     /// How long a container or file may be idle before windows close without waiting for it.
@@ -125,7 +127,7 @@ pub struct LateTarget {
 
 impl Default for LatePolicy {
     fn default() -> LatePolicy {
-        LatePolicy::Here(LateAction::Drop)
+        LatePolicy::Here(LateAction::Keep)
     }
 }
 
@@ -188,18 +190,28 @@ pub fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
             Some("write `count: count`".into()),
         );
     }
+    let aggregate = new_aggregate(config, shape?, columns);
+    (diags.findings.len() == before).then(|| Stage::Aggregator(Box::new(aggregate)))
+}
+
+/// Creates the stage from its settings, of which the windows and the fields have been read.
+pub fn new_aggregate(
+    config: AggregateSettings,
+    kind: WindowKind,
+    columns: Vec<AggregateFunction>,
+) -> Aggregate {
     let by = GroupKey::new(config.by.as_ref().map(FieldNames::as_slice).unwrap_or_default());
     let overflow_key = by.filled_with(OVERFLOW_VALUE).into();
     let (lateness, idle) = (nanos(config.lateness.0), nanos(config.idle.0));
     let accumulators = super::accumulators_for(&columns);
     let rules = WindowRules {
-        kind: shape?,
+        kind,
         accumulators: accumulators.iter().map(|(keep, _)| *keep).collect(),
         max_groups: config.max_groups.max(1),
         overflow_key,
     };
     let inputs = accumulators.into_iter().map(|(_, field)| field).collect();
-    let aggregate = Aggregate {
+    Aggregate {
         rules,
         by,
         names: config.by,
@@ -210,8 +222,7 @@ pub fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
         late: config.late,
         idle,
         bounds: LatenessBounds::default(),
-    };
-    (diags.findings.len() == before).then(|| Stage::Aggregator(Box::new(aggregate)))
+    }
 }
 
 fn window_kind(config: &AggregateSettings, settings: &Settings<'_>, diags: &mut Diags) -> Option<WindowKind> {

@@ -132,9 +132,46 @@ fn saved_windows_are_restored_and_emitted_once() {
         "window": "10s", "lateness": "9s", "idle": "1m", "late": "keep", "max_groups": 5, "fields": { "lines": "count" }
     }));
     assert_eq!(due(&*same, &mut same.restore(Some(&saved)), None), ["10 lines=5 window.end=20"]);
-    // Incompatible settings discard them.
+    // Other settings leave them to `close_saved_windows`.
     let other = self::aggregator(json!({ "window": "20s" }));
+    assert!(same.continues(&saved) && !other.continues(&saved));
     assert_eq!(due(&*other, &mut other.restore(Some(&saved)), None), Vec::<String>::new());
+}
+
+#[test]
+fn saved_windows_close_as_their_own_settings_would_close_them() {
+    let fields = json!({
+        "n": "count", "per_s": "rate", "avg": "avg(a.b)", "min": "min(a.b)", "max": "max(a.b)", "first": "first(user)",
+        "last": "last(user)", "kinds": "distinct(user)", "often": "top1(user)", "p90": "p90(a.b)",
+    });
+    for mut settings in [
+        json!({ "window": "10s" }),
+        json!({ "window": "30s", "every": "10s", "by": "user" }),
+        json!({ "session": "3s", "by": ["user", "a.b"] }),
+    ] {
+        settings["fields"] = fields.clone();
+        let aggregator = aggregator(settings);
+        let mut total = aggregator.restore(None);
+        let lines = [r#"{"user":"a","a.b":4}"#, r#"{"user":"b","a.b":1}"#];
+        add(&*aggregator, &mut total, &[records(5, &lines), records(25, &lines)]);
+        due(&*aggregator, &mut total, Some(22));
+        add(&*aggregator, &mut total, &[records(6, &lines)]);
+
+        let saved = aggregator.save(&total);
+        let partitions = &HashMap::new();
+        let end = Watermark { now: i64::MAX / 2, partitions, ready: true, ended: true, resumable: false };
+        let contents =
+            |all: Vec<EmittedEvent>| Vec::from_iter(all.into_iter().map(|one| (one.time, one.fields)));
+        let expected = contents(aggregator.take_due(&mut total, &end));
+        assert!(expected.len() > 1);
+        assert_eq!(contents(close_saved_windows(&saved)), expected);
+
+        let mut without_fields = parse_saved(&saved);
+        without_fields["fields"].take();
+        let results = close_saved_windows(&to_raw_value(&without_fields).unwrap());
+        assert_eq!(results.len(), expected.len());
+        assert!(results[0].fields.iter().any(|(name, _)| name == "sum_a_b"), "{results:?}");
+    }
 }
 
 #[test]
@@ -196,7 +233,7 @@ fn each_sliding_window_that_missed_an_event_is_corrected() {
 
 #[test]
 fn which_events_are_late_does_not_depend_on_how_they_were_read() {
-    let aggregator = aggregator(json!({ "window": "10s", "lateness": "2s" }));
+    let aggregator = aggregator(json!({ "window": "10s", "lateness": "2s", "late": "drop" }));
     let times = [5, 12, 8, 25, 9, 21, 14, 40, 29];
     for size in 1..=times.len() {
         let mut total = aggregator.restore(None);

@@ -275,18 +275,18 @@ impl Windows {
         late
     }
 
-    /// Drops the panes that start at or after `time` and returns their event count.
-    pub fn drop_from(&mut self, time: Nanos) -> u64 {
-        let mut events = 0;
+    /// Removes and returns the panes that start at or after `time`.
+    pub fn split_from(&mut self, rules: &WindowRules, time: Nanos) -> Windows {
+        let mut later = Windows::default();
         self.group_counts.retain(|start, _| *start < time);
-        for panes in self.groups.values_mut() {
+        for (key, panes) in &mut self.groups {
             for pane in panes.drain(panes.partition_point(|pane| pane.start < time)..) {
-                events += pane.events;
+                later.insert(rules, key, pane);
                 self.panes -= 1;
             }
         }
         self.groups.retain(|_, pieces| !pieces.is_empty());
-        events
+        later
     }
 
     /// If too many panes are open, returns a watermark that closes the oldest ones early.

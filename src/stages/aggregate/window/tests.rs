@@ -107,10 +107,11 @@ fn group_limit_applies_per_window() {
 }
 
 #[test]
-fn panes_too_far_ahead_are_dropped() {
+fn panes_too_far_ahead_are_split_off() {
     let rules = rules(WindowKind::Grid { length: 10, every: 10 });
     let mut windows = windows_of(&rules, &[(1, "a"), (19, "a"), (20, "a"), (21, "a"), (95, "a"), (95, "b")]);
-    assert_eq!((windows.drop_from(20), windows.len(), windows.drop_from(20)), (4, 2, 0));
+    assert_eq!((windows.split_from(&rules, 20).events(), windows.len()), (4, 2));
+    assert_eq!(windows.split_from(&rules, 20).events(), 0);
     let counts = closed(&mut windows, &rules, Nanos::MAX, &mut NO_TIME.clone());
     assert_eq!(counts, [(0, 10, "a".into(), 1), (10, 20, "a".into(), 1)]);
 }
