@@ -7,9 +7,7 @@
 
 use crate::config::{Diags, Settings};
 use crate::event::field::RECORD_PREFIX;
-use crate::event::{
-    Cell, Event, Field, MINUTE, NO_TIME, Nanos, RowFlags, SECOND, Schema, TextView, Value, unix_now,
-};
+use crate::event::{Cell, Event, Field, NO_TIME, Nanos, RowFlags, SECOND, Schema, TextView, Value, unix_now};
 use crate::lexer::short_text::{BLOCK, leading_plain_bytes};
 
 use super::field_names::{NameId, NameInfo, NameTable};
@@ -17,24 +15,17 @@ use super::field_names::{NameId, NameInfo, NameTable};
 #[cfg(test)]
 pub mod reference;
 
-/// Age up to which a replayed event keeps its fallback time. Loki rejects entries an hour behind their stream's newest,
-/// and a duplicate is better than a dead letter.
-const MAX_FALLBACK_AGE: Nanos = 50 * MINUTE;
-
 /// The event's time, or else the time when it was first processed. The record's number is added to that, in nanoseconds,
 /// so that equal lines of a batch stay distinct and in order wherever a replay's batches end.
 pub fn time_or_fallback(event: &Event<'_>) -> Nanos {
     let (row, processed_at) = (event.row(), event.batch.processed_at);
-    [row.timestamp, row.engine_time].into_iter().find(|time| *time != NO_TIME).unwrap_or_else(|| {
-        let now = unix_now();
-        match now.saturating_sub(processed_at) > MAX_FALLBACK_AGE {
-            true => now,
-            false => processed_at + row.key.seq.cast_signed() % SECOND,
-        }
-    })
+    let read_at = || {
+        if processed_at == NO_TIME { unix_now() } else { processed_at + row.key.seq.cast_signed() % SECOND }
+    };
+    [row.timestamp, row.engine_time].into_iter().find(|time| *time != NO_TIME).unwrap_or_else(read_at)
 }
 
-/// The value of `timestamp` in a network sink's templates. Only a time that a stage has removed is [`NO_TIME`].
+/// The value of `timestamp` in a network sink's templates and JSON. Only a time that a stage has removed is [`NO_TIME`].
 pub fn sent_time(event: &Event<'_>) -> Nanos {
     let row = event.row();
     if row.flags.has(RowFlags::TIMESTAMP_REMOVED) { row.written_time() } else { time_or_fallback(event) }

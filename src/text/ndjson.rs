@@ -30,7 +30,7 @@ use crate::event::{
 };
 use crate::lexer::short_text::{BLOCK, PaddedText, append_prefix, append_with, is_short_and_plain, is_utf8};
 
-use super::event_fields::is_absent;
+use super::event_fields::{is_absent, sent_time};
 use super::field_names::{NameEntry, NameInfo, NameTable};
 
 mod key_collisions;
@@ -67,7 +67,16 @@ thread_local! {
 
 /// Appends an event as a line of JSON, newline included; with `id` as its last key where one is given.
 pub fn encode(event: &Event<'_>, id: Option<EventId>, out: &mut Vec<u8>) {
-    ENCODER.with_borrow_mut(|encoder| encoder.encode(event, id, out, Encoder::write_record_fields));
+    encode_with_time(event, event.row().written_time(), id, out);
+}
+
+/// Like [`encode`], for a destination that has no other way to tell when an event without a time was read.
+pub fn encode_sent(event: &Event<'_>, id: EventId, out: &mut Vec<u8>) {
+    encode_with_time(event, sent_time(event), Some(id), out);
+}
+
+fn encode_with_time(event: &Event<'_>, time: Nanos, id: Option<EventId>, out: &mut Vec<u8>) {
+    ENCODER.with_borrow_mut(|encoder| encoder.encode(event, time, id, out, Encoder::write_record_fields));
 }
 
 /// Per-thread caches.
@@ -108,6 +117,7 @@ impl Encoder {
     fn encode(
         &mut self,
         event: &Event<'_>,
+        time: Nanos,
         id: Option<EventId>,
         out: &mut Vec<u8>,
         write_record: impl Fn(&mut Encoder, &KeyCollisions<'_>, &mut Vec<u8>) -> bool,
@@ -117,7 +127,6 @@ impl Encoder {
         let start = out.len();
         let mut written = WrittenKeys { reserved: const { bit("message") }, columns: 0, lossy: false };
         // Every member starts with a comma; the first comma is replaced by the opening brace.
-        let time = row.written_time();
         if time != NO_TIME {
             out.extend_from_slice(b",\"timestamp\":\"");
             self.time.write(time, out);

@@ -465,7 +465,7 @@ fn templates_give_a_line_without_a_time_the_time_of_reading() {
     assert_eq!(row["ns"].as_i64(), time.timestamp_nanos_opt());
     assert_eq!(request.header("x-time"), Some(text));
     assert_eq!(request.path.replace("%3A", ":"), format!("/{text}"));
-    assert_eq!(row["event"].get("timestamp"), None);
+    assert_eq!(row["event"]["timestamp"], text);
 
     let timed = "2026-01-27T16:47:30.25Z INFO one\n";
     let row = &send(timed, json!([{ "parse": "auto" }])).lines()[0];

@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use crate::event::escape::escape_into;
-use crate::event::{Event, EventId, Field, Value};
+use crate::event::{Event, EventId, Field, MINUTE, NO_TIME, Nanos, Value, unix_now};
 use crate::lexer::short_text::PaddedText;
 use crate::output::Chunk;
 use crate::output::shared_parts::PartFields;
@@ -23,6 +23,10 @@ use super::{FALLBACK_LABEL, LabelTemplate, Loki};
 thread_local! {
     static NAMES: RefCell<NameTable<MetadataName>> = RefCell::default();
 }
+
+/// Age up to which a replayed event keeps its fallback time. Loki rejects entries an hour behind their stream's newest,
+/// and a duplicate is better than a dead letter.
+const MAX_FALLBACK_AGE: Nanos = 50 * MINUTE;
 
 /// Appends the event's frame.
 pub(super) fn encode(sink: &Loki, event: &Event<'_>, chunk: &mut Chunk) {
@@ -144,7 +148,7 @@ impl<'a> FrameWriter<'a> {
         scratch.pop_if(|last| *last == b'\n');
         let line = lossy_utf8(scratch);
         let mut lossy = matches!(line, Cow::Owned(_));
-        let mut entry = EntryWriter::new(event_fields::time_or_fallback(event), &line, out);
+        let mut entry = EntryWriter::new(entry_time(event), &line, out);
         for named in &sink.metadata {
             if let Some(value) = self.render(named, names, scratch) {
                 entry.metadata(&named.padded_name, &lossy_utf8(value));
@@ -197,6 +201,16 @@ fn write_member(name: &PaddedText, value: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(b"\":\"");
     escape_into(value, out);
     out.push(b'"');
+}
+
+/// The event's time, or that of its reading unless a replay comes too late for it.
+fn entry_time(event: &Event<'_>) -> Nanos {
+    let (row, time) = (event.row(), event_fields::time_or_fallback(event));
+    if row.timestamp != NO_TIME || row.engine_time != NO_TIME {
+        return time;
+    }
+    let now = unix_now();
+    if now.saturating_sub(time) > MAX_FALLBACK_AGE { now } else { time }
 }
 
 #[cfg(test)]

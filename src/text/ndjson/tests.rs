@@ -279,7 +279,7 @@ proptest! {
         for event in batch.alive().map(|index| Event { batch: &batch, index }) {
             let (id, mut line, mut plain) = (with_id.then(|| event.id()), Vec::new(), Vec::new());
             encode(&event, id, &mut line);
-            Encoder::default().encode(&event, id, &mut plain, Encoder::write_any_record_fields);
+            Encoder::default().encode(&event, event.row().written_time(), id, &mut plain, Encoder::write_any_record_fields);
             prop_assert_eq!(String::from_utf8(line), String::from_utf8(plain));
         }
     }
