@@ -4,6 +4,7 @@
 #   aws logs create-log-stream --log-group-name mcp --log-stream-name mcpp
 #   AWS_REGION=eu-west-1 mcpp run pipelines/cloudwatch.yaml
 #
+# Events wait in the spool while the group or the stream is missing.
 # mcpp finds credentials as the AWS CLI does, and needs the permission logs:PutLogEvents. CloudWatch rejects a line that is older
 # than 14 days or the group's retention. Its request then becomes dead letters; add `start: now` to skip the existing lines.
 sources:

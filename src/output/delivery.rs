@@ -51,6 +51,7 @@ mod lookahead;
 mod outage_log;
 mod spill;
 pub mod spool;
+mod witnesses;
 
 pub use super::delivery_settings::{
     DeliveryOptions, DeliverySettings, MIN_SPOOL_SIZE, SpoolChoice, SpoolSettings, WhenFull,
@@ -297,10 +298,9 @@ impl<'a> DeliveryQueue<'a> {
             return true;
         }
         let is_sent = self.dispatcher.is_empty() && self.dead_letters.is_empty();
-        let is_read = self.spool.as_ref().is_none_or(Spool::is_read);
         match self.dispatcher.has_suspects() {
             false => is_sent && (!self.spooling || self.spool.as_ref().is_none_or(Spool::is_empty)),
-            true => is_sent && is_read && self.spooling && self.may_leave_events(),
+            true => is_sent && self.has_read_spool() && self.spooling && self.may_leave_events(),
         }
     }
 
@@ -384,7 +384,8 @@ impl<'a> DeliveryQueue<'a> {
             return None;
         }
         self.refill(now);
-        let mut attempt = self.look_ahead(now).or_else(|| self.dispatcher.next(self.demand(), now))?;
+        let probe = self.call_witness(now).or_else(|| self.look_ahead(now));
+        let mut attempt = probe.or_else(|| self.dispatcher.next(self.demand(), now))?;
         self.has_tried_closing |= self.closing;
         attempt.request.first_attempt_at.get_or_insert_with(unix_now);
         let (sink, timeout) = (self.sink, self.options.timeout);

@@ -9,7 +9,7 @@ use crate::net::backoff::full_jitter;
 pub const MIN_SPOOL_SIZE: u64 = 4 << 20;
 
 /// Sets how a network sink batches and retries. The [defaults](#delivery-defaults) depend on the kind
-/// of sink. Failed requests are retried until they succeed; permanently rejected events become dead letters.
+/// of sink. Failed requests are retried until they succeed; an event that the destination rejects for its content becomes a dead letter.
 #[derive(
     Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
 )]
@@ -31,8 +31,8 @@ pub struct DeliverySettings {
     pub timeout: Option<Interval>,
     /// Maximum delay between retries. The delay starts short and doubles, with random jitter.
     pub retry_most: Option<Interval>,
-    /// Size of the sink's dead letters from which a destination that rejects everything is treated as failing, so that
-    /// its events wait. Default: `512MiB`.
+    /// Size of the sink's dead letters from which a destination that rejects every event for its content is treated as
+    /// failing, so that its events wait. Default: `512MiB`.
     pub dead_letter_limit: Option<Size>,
 }
 

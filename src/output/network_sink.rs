@@ -105,6 +105,11 @@ pub trait NetworkSink: Send + Sync {
         true
     }
 
+    /// Whether [`RequestError::Rejected`] is always about an event, because the sink tells every other refusal apart.
+    fn rejects_only_content(&self) -> bool {
+        false
+    }
+
     /// Whether consumers may discard an event that a later one of its group has overtaken.
     fn needs_strict_order(&self) -> bool {
         false
@@ -178,11 +183,11 @@ pub enum RequestError {
         /// The error message.
         reason: String,
     },
-    /// The request is permanently rejected (400, 422) because of an unidentified event. It is resent in two halves; a
-    /// single event becomes a dead letter.
+    /// The request is rejected (400, 422), because of an unidentified event or of its destination. It is resent in two
+    /// halves. A single event becomes a dead letter if others are stored; otherwise its group pauses.
     #[error("{reason}")]
     Rejected {
-        /// Response status.
+        /// Response status; `None` if the client itself cannot send an event, which is then at fault.
         status: Option<u16>,
         /// The error message.
         reason: String,
@@ -240,6 +245,8 @@ pub struct Request {
     pub(crate) first_attempt_at: Option<crate::event::Nanos>,
     /// The same time on the monotonic clock.
     pub(crate) first_sent_at: Option<tokio::time::Instant>,
+    /// How many attempts its queue had started when these events were first refused.
+    pub(crate) refused_after: Option<u64>,
 }
 
 /// One frame of a request.
@@ -266,6 +273,7 @@ impl Request {
             attempts: 0,
             first_attempt_at: None,
             first_sent_at: None,
+            refused_after: None,
         }
     }
 
@@ -341,6 +349,19 @@ impl Request {
         self.body = RequestBody::default();
     }
 
+    /// The index in this request of another request's first frame.
+    pub(crate) fn position_of(&self, other: &Request) -> Option<usize> {
+        let wanted = other.parts.first()?;
+        let mut before = 0;
+        for part in &self.parts {
+            if Arc::ptr_eq(&part.batch, &wanted.batch) && (part.from..part.to).contains(&wanted.from) {
+                return Some(before + (wanted.from - part.from) as usize);
+            }
+            before += part.len();
+        }
+        None
+    }
+
     /// Splits the request into two halves.
     pub(crate) fn halves(self) -> [Request; 2] {
         let middle = self.len / 2;
@@ -395,6 +416,7 @@ impl Request {
             attempts: self.attempts,
             first_attempt_at: self.first_attempt_at,
             first_sent_at: self.first_sent_at,
+            refused_after: self.refused_after,
             ..Request::new(self.group.clone(), parts)
         }
     }

@@ -130,6 +130,10 @@ impl NetworkSink for RenewedSink {
         self.first.may_have_poison_events()
     }
 
+    fn rejects_only_content(&self) -> bool {
+        self.first.rejects_only_content()
+    }
+
     fn needs_strict_order(&self) -> bool {
         self.first.needs_strict_order()
     }

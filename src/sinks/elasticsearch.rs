@@ -17,9 +17,9 @@ use reqwest::Method;
 use reqwest::header::{CONTENT_ENCODING, CONTENT_TYPE};
 
 use crate::config::{Diags, Settings, suggest};
-use crate::event::unix_now;
 use crate::event::{BoxFuture, Event, Field, Schema};
 use crate::lexer::percent::percent_encode;
+use crate::text::event_fields::time_or_fallback;
 
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::{
@@ -69,8 +69,8 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 /// `create` operation, so resending after a failure or a kill creates no duplicates, except across two indices (a data
 /// stream that rolled over in between). A document that the index rejects, for example for a mapping conflict, is
 /// stored with the record's own fields in one string, `record_json` (`mcp.fields_json` in the `ecs` format). If that is
-/// rejected too, the event becomes a dead letter with the index's reason. While an index is closed, full or read-only,
-/// its documents are retried.
+/// rejected too, the event becomes a dead letter with the index's reason. While an index is closed, full or read-only, or
+/// cannot be created, its documents are retried.
 ///
 /// `template: true` installs a template for the sink's own index names, which
 /// [displaces no other writer's](../operations.md#what-mcpp-deletes-or-changes). With `format: beats`, it maps text as
@@ -281,6 +281,7 @@ impl Elasticsearch {
         for level in ReductionLevel::ALL {
             retry_after = retry_after.max(self.resend_rejected(request, level, &mut results).await?);
         }
+        bulk::retry_refusals_of_indices(request.iter_frames().map(|frame| frame.header), &mut results);
         bulk::combine_results(results, retry_after, self.has_groups(), &bulk.node)
     }
 
@@ -472,11 +473,17 @@ impl NetworkSink for Elasticsearch {
         }
         let id = event.id();
         let start = chunk.bytes.len();
-        self.index.write(&event, unix_now, &mut chunk.bytes);
+        let read_at = || time_or_fallback(&event);
+        self.index.write(&event, read_at, &mut chunk.bytes);
         let head = chunk.bytes.len() - start;
         let ecs_names = self.ecs_names.get().map_or(&[][..], Vec::as_slice);
-        document::encode(&event, id, self.format, ecs_names, unix_now, &mut chunk.bytes);
+        document::encode(&event, id, self.format, ecs_names, read_at, &mut chunk.bytes);
         chunk.end_frame_with(&event, Some(id), head, 0);
+    }
+
+    /// An id is unique only within an index, whose name may have the date.
+    fn needs_stable_times(&self) -> bool {
+        true
     }
 
     fn delivery(&self) -> DeliveryOptions {

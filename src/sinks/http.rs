@@ -66,7 +66,8 @@ pub const KIND: SinkKind = SinkKind {
 
 /// Sends events as JSON to an HTTP server. A 2xx response means stored. 408, 425, 429 and 5xx are retried, honouring
 /// `Retry-After`, as is a 409 for a retry that the server is still processing, for up to five minutes. 401, 403, 404,
-/// 415 and redirects pause delivery and are logged. Events rejected with any other status become dead letters.
+/// 415 and redirects pause delivery and are logged. After any other status, an event becomes a dead letter if the server
+/// stores others, and otherwise delivery [pauses](../operations.md#refusals) too.
 #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct HttpSettings {
@@ -154,7 +155,7 @@ pub struct HttpSink {
     url: Option<Url>,
     pattern: UrlTemplate,
     headers: Vec<Header>,
-    /// Fields referenced by the URL and headers.
+    /// Fields referenced by the URL, the headers and the body's index. Their values form an event's group.
     fields: Vec<Field>,
     unanswered: UnansweredKeys,
     /// The URL as shown in messages.
@@ -204,6 +205,13 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     let mut fields = Vec::new();
     pattern.add_fields(&mut fields);
     headers.iter().for_each(|header| header.value.add_fields(&mut fields));
+    for field in
+        body.iter().filter_map(BodyTemplate::index).flat_map(Template::fields).map(|(field, _)| field)
+    {
+        if !fields.contains(&field) {
+            fields.push(field);
+        }
+    }
     let method = match settings.method {
         HttpMethod::Post => Verb::POST,
         HttpMethod::Put => Verb::PUT,
@@ -425,13 +433,14 @@ impl HttpSink {
         {
             return Ok(SinkResponse::Stopped { stored });
         }
+        let has_index = self.body.as_ref().is_some_and(|body| body.index().is_some());
         match result {
             Ok(()) => Ok(self
                 .discards
                 .as_ref()
                 .map_or(SinkResponse::AllStored, |limits| limits.judge(request, now))),
             Err(RequestError::Rejected { reason, .. })
-                if let Some(remedy) = splunk::remedy_for_token(&reply) =>
+                if let Some(remedy) = splunk::remedy(&reply, has_index) =>
             {
                 Err(RequestError::Denied { reason: format!("{reason}; {remedy}") })
             }
@@ -489,7 +498,7 @@ impl NetworkSink for HttpSink {
         let mut header_len = 0;
         match &self.body {
             Some(body) => header_len = body.encode(&event, chunk),
-            None => ndjson::encode(&event, Some(id), &mut chunk.bytes),
+            None => ndjson::encode_sent(&event, id, &mut chunk.bytes),
         }
         chunk.end_frame_with(&event, Some(id), header_len, group);
     }
@@ -506,12 +515,12 @@ impl NetworkSink for HttpSink {
     }
 
     fn has_groups(&self) -> bool {
-        self.url.is_none() || self.headers.iter().any(|header| header.constant.is_none())
+        !self.fields.is_empty()
     }
 
     /// A table's key usually has the time beside the id.
     fn needs_stable_times(&self) -> bool {
-        self.body.as_ref().is_some_and(BodyTemplate::has_time) || self.fields.contains(&Field::TIMESTAMP)
+        self.body.as_ref().is_none_or(BodyTemplate::has_time) || self.fields.contains(&Field::TIMESTAMP)
     }
 
     fn open(&self) -> Result<(), SendError> {

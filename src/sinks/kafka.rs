@@ -40,6 +40,7 @@ use crate::output::kafka_cluster::{ClusterSettings, ReservedOptions};
 use crate::output::line_format::LineFormat;
 use crate::output::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
 use crate::output::{AnySink, Chunk, FrameResult, Rejection, SendError, SinkKind};
+use crate::text::event_fields::time_or_fallback;
 use crate::text::ndjson::hex_digits;
 use crate::text::template::Template;
 
@@ -549,6 +550,11 @@ fn record<'p>(
 }
 
 impl NetworkSink for KafkaSink {
+    /// librdkafka's error codes tell a record's faults from a topic's.
+    fn rejects_only_content(&self) -> bool {
+        true
+    }
+
     /// librdkafka reports a result for each record.
     fn needs_strict_order(&self) -> bool {
         true
@@ -599,6 +605,8 @@ impl NetworkSink for KafkaSink {
         chunk.bytes.truncate((chunk.bytes.len() - 1).max(start + length));
         let group = chunk.group("");
         chunk.end_frame_with(&event, Some(event.id()), length, group);
+        // Otherwise the producer would date the record when it is sent, which may be after an outage.
+        chunk.frames.last_mut().expect("a frame was just added").time = time_or_fallback(&event);
     }
 
     fn seal(&self, chunk: &mut Chunk, first_pending: Option<EventKey>) {

@@ -75,8 +75,8 @@ impl OtlpSignal {
 }
 
 /// Sends events as OpenTelemetry log records to a Collector or another OTLP receiver. Errors that OTLP defines as
-/// retryable, and any 5xx, are retried, honouring `Retry-After` or `RetryInfo`. A rejected request is halved until one
-/// record remains, which becomes a dead letter. A partial success does not identify the rejected records and must not
+/// retryable, and any 5xx, are retried, honouring `Retry-After` or `RetryInfo`. A rejected request is halved to find the
+/// record [at fault](../operations.md#refusals), if there is one. A partial success does not identify the rejected records and must not
 /// be retried, so all records of that request become dead letters with that reason.
 ///
 /// With `signal: traces`, each finished tool call becomes one span, `tools/call NAME`, with OpenTelemetry's MCP
@@ -380,7 +380,19 @@ impl NetworkSink for Otlp {
     }
 
     fn send<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<SinkResponse, RequestError>> {
-        Box::pin(async move { Ok(self.post(request.body().clone(), request.len()).await?.0) })
+        Box::pin(async move {
+            let error = match self.post(request.body().clone(), request.len()).await {
+                Ok((response, _)) => return Ok(response),
+                Err(error) => error,
+            };
+            // No record causes the answer that a request without records gets too.
+            if matches!(error, RequestError::Rejected { .. })
+                && self.probe().await.is_err_and(|empty| empty == error)
+            {
+                return Err(RequestError::Denied { reason: error.to_string() });
+            }
+            Err(error)
+        })
     }
 
     fn probe(&self) -> BoxFuture<'_, Result<String, RequestError>> {

@@ -162,7 +162,7 @@ impl NetworkSink for S3 {
         self.prefix.write(&event, time, write_sanitized, &mut prefix);
         let group = chunk.group(&prefix);
         chunk.scratch = prefix;
-        ndjson::encode(&event, Some(id), &mut chunk.bytes);
+        ndjson::encode_sent(&event, id, &mut chunk.bytes);
         chunk.end_frame_with(&event, Some(id), 0, group);
         chunk.frames.last_mut().expect("a frame was just added").time = time;
     }
@@ -185,6 +185,15 @@ impl NetworkSink for S3 {
 
     fn group_name(&self, group: &str, _frame: &RequestFrame<'_>) -> Option<String> {
         Some(format!("prefix {}", group.escape_debug()))
+    }
+
+    fn rejects_only_content(&self) -> bool {
+        true
+    }
+
+    /// A resent event must be the same text, so that a reader counts it once.
+    fn needs_stable_times(&self) -> bool {
+        true
     }
 
     fn may_have_poison_events(&self) -> bool {

@@ -233,7 +233,7 @@ fn a_destination_that_rejects_everything_is_paused_at_the_limit_of_dead_letters(
     let dir = test_dir();
     write_file(dir.path(), "in.log", (0..2000).map(|n| format!("INFO {n}\n")).collect::<String>());
     let repaired = dir.path().join("repaired");
-    let server = MockServer::start(move |_| HttpReply::status(if repaired.exists() { 200 } else { 400 }));
+    let server = MockServer::start(move |_| HttpReply::status(if repaired.exists() { 200 } else { 413 }));
     let delivery = json!({ "events": 10, "dead_letter_limit": "1KiB", "retry_most": "100ms" });
     let sink = json!({ "http": { "url": server.url() }, "delivery": delivery, "spool": true });
     let data = dir.path().join("data");

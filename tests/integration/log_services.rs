@@ -130,3 +130,80 @@ fn clickhouse_stores_a_resent_event_once() {
         server.json().into_iter().map(|row| Value::from_iter(row.as_object().unwrap().values().cloned()));
     assert_eq!(Value::from_iter(rows), json!([[2000], [9, "search"]]));
 }
+
+#[test]
+fn events_wait_for_a_missing_destination_whatever_it_answers() {
+    for (name, count, status, answer) in [
+        ("cloudwatch", 1, 400, json!({ "message": "The specified log group does not exist." })),
+        ("splunk", 200, 400, json!({ "text": "Incorrect index", "code": 7, "invalid-event-number": 1 })),
+        ("splunk", 200, 403, json!({ "text": "Token disabled", "code": 1 })),
+        (
+            "clickhouse",
+            200,
+            400,
+            json!("Code: 117. Unknown field found while parsing JSONEachRow format: tool"),
+        ),
+        ("clickhouse", 200, 404, json!("Code: 60. Table default.mcp_logs does not exist. (UNKNOWN_TABLE)")),
+        ("datadog", 2, 400, json!({})),
+        ("loki", 200, 400, json!("a reason that no release knows")),
+    ] {
+        let dir = test_dir();
+        log(dir.path(), 0, "no disk", count);
+        let send = |server: &MockServer| {
+            let command = run(name, dir.path(), &server.url());
+            command.env("AWS_ACCESS_KEY_ID", "AKID").env("AWS_SECRET_ACCESS_KEY", "geheim").output()
+        };
+        let data = dir.path().join("data");
+
+        send(&MockServer::start(move |_| HttpReply::json(status, &answer)));
+        assert_eq!(spooled(&data), count as u64, "{name}");
+        send(&MockServer::start(|_| HttpReply::status(200))).assert_code(0);
+        assert_eq!((spooled(&data), read_dead_letters(&data, name).len()), (0, 0), "{name}");
+    }
+}
+
+#[test]
+fn an_index_that_splunk_refuses_pauses_only_its_own_events() {
+    let dir = test_dir();
+    let line =
+        |n: usize| format!("{}\n", json!({ "msg": "m", "team": if n % 2 == 0 { "red" } else { "blue" } }));
+    write_file(dir.path(), "in.log", String::from_iter((0..20).map(line)));
+    let server =
+        MockServer::start(|request| match request.lines().iter().position(|event| event["index"] == "red") {
+            Some(at) => HttpReply::json(
+                400,
+                &json!({ "text": "Incorrect index", "code": 7, "invalid-event-number": at + 1 }),
+            ),
+            None => HttpReply::status(200),
+        });
+    let http = json!({ "url": server.url(), "format": "ndjson", "body": { "index": "{team}", "event": "{message}" } });
+    let pipeline = json!({
+        "sources": { "in": { "file": { "paths": ["in.log"] } } },
+        "stages": [{ "parse": "json" }],
+        "sinks": { "out": { "http": http } },
+    });
+    write_file(dir.path(), "p.yaml", pipeline.to_string());
+    mcpp(["run", "p.yaml", "--once", "--data-dir=data"]).current_dir(dir.path()).output();
+
+    let sent = server.requests().into_iter().flat_map(|request| request.lines());
+    assert_eq!(sent.filter(|event| event["index"] == "blue").count(), 10);
+    let data = dir.path().join("data");
+    assert_eq!((spooled(&data), read_dead_letters(&data, "out").len()), (10, 0));
+}
+
+#[test]
+fn a_plain_line_keeps_the_time_of_its_reading_through_an_outage() {
+    for (name, time) in [("victorialogs", "/timestamp"), ("splunk", "/event/timestamp")] {
+        let (dir, before) = (test_dir(), chrono::Utc::now());
+        append(dir.path().join("shop.log"), "a plain line\n");
+        let down = MockServer::start(|_| HttpReply::status(503));
+        run(name, dir.path(), &down.url()).output();
+        let (server, after) = (MockServer::start(|_| HttpReply::status(200)), chrono::Utc::now());
+        run(name, dir.path(), &server.url()).output().assert_code(0);
+
+        let (first, second) = (down.requests()[0].lines(), server.requests()[0].lines());
+        let time =
+            chrono::DateTime::parse_from_rfc3339(second[0].pointer(time).unwrap().as_str().unwrap()).unwrap();
+        assert!(first == second && before <= time && time <= after, "{second:?}");
+    }
+}

@@ -239,7 +239,7 @@ fn partial_success_is_reported_and_never_retried() {
 
 #[test]
 fn dead_letter_of_http_is_replayed_over_grpc() {
-    let (refuses, dir) = (MockServer::start(|_| Web1::Full(400, vec![], b"no".to_vec())), test_dir());
+    let (refuses, dir) = (MockServer::start(|_| Web1::Full(413, vec![], b"no".to_vec())), test_dir());
     run(dir.path(), LINES, &format!("url: '{}', {MORE}", refuses.url())).assert_code(1);
     assert_eq!(dead_letters(dir.path()).len(), 4);
     let takes = GrpcServer::start(None, |_, _| GrpcResponse::ok());
@@ -423,7 +423,7 @@ fn tool_call_becomes_a_span_with_stable_ids() {
 
 #[test]
 fn rejected_spans_are_dead_letters_and_other_events_are_not() {
-    let (web, dir) = (MockServer::start(|_| Web1::status(400)), test_dir());
+    let (web, dir) = (MockServer::start(|_| Web1::status(413)), test_dir());
     run(dir.path(), CALLS, &format!("url: '{}', signal: traces", web.url())).assert_code(1);
     let mut dead = dead_letters(dir.path());
     dead.sort_by_key(|letter| letter["event"]["timestamp"].as_str().unwrap().to_owned());

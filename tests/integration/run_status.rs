@@ -73,7 +73,7 @@ impl Drop for Running {
 #[test]
 fn log_reports_the_status_of_every_sink() {
     let (dir, strict) = (test_dir(), test_dir());
-    let web = MockServer::start(|_| HttpReply::status(400));
+    let web = MockServer::start(|_| HttpReply::status(413));
     let sinks = "  all: { console: { format: raw } }\n  errors: { stages: [ { filter: level >= ERROR } ], file: { path: out.ndjson } }\n";
     let refused = format!("  refused: {{ http: {{ url: '{}' }} }}\n", web.url());
     for (dir, sinks) in [(&dir, sinks), (&strict, &refused)] {

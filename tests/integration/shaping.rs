@@ -201,7 +201,7 @@ sinks:
 fn a_body_is_escaped_and_its_variables_stay_off_the_disk() {
     let is_first = AtomicBool::new(true);
     let web = MockServer::start(move |_| {
-        HttpReply::status(if is_first.swap(false, Ordering::SeqCst) { 400 } else { 200 })
+        HttpReply::status(if is_first.swap(false, Ordering::SeqCst) { 413 } else { 200 })
     });
     let (dir, message) = (test_dir(), "\",\"x\":\"\\\n${KEY} {level}");
     write_file(dir.path(), "in.log", format!("{}\n", json!({"msg": message})));

@@ -245,7 +245,7 @@ fn final_stop_counts_a_growing_line_as_busy() {
 
 #[test]
 fn final_stop_names_what_earlier_runs_have_left() {
-    for (status, phrase) in [(400, "dead letters"), (503, "events of sink web in the spool")] {
+    for (status, phrase) in [(413, "dead letters"), (503, "events of sink web in the spool")] {
         let (server, _) = destination(status);
         let earlier =
             Sidecar::new(json!({ "sinks": { "web": { "http": { "url": server.url() }, "spool": true } } }));

@@ -66,7 +66,10 @@ impl DeliveryQueue<'_> {
             Ok(SinkResponse::Each { results, .. }) => {
                 results.iter().any(|result| matches!(result, FrameResult::Rejected(_)))
             }
-            Err(RequestError::Rejected { .. } | RequestError::TooLarge { .. }) => true,
+            Err(RequestError::Rejected { status, .. }) => {
+                status.is_none() || self.sink.rejects_only_content()
+            }
+            Err(RequestError::TooLarge { .. }) => true,
             _ => false,
         };
         if !has_rejections && self.dead_letter_limit.rejections.is_empty() {
@@ -113,9 +116,10 @@ impl DeliveryQueue<'_> {
             }
             // A request with several events is bisected, so it has not rejected any yet.
             Err(RequestError::Rejected { ref reason, .. } | RequestError::TooLarge { ref reason })
-                if keys
-                    .next()
-                    .is_some_and(|key| limit.count_rejections(key, (request.len() == 1).into())) =>
+                if has_rejections
+                    && keys
+                        .next()
+                        .is_some_and(|key| limit.count_rejections(key, (request.len() == 1).into())) =>
             {
                 Err(RequestError::Denied { reason: explain(reason) })
             }

@@ -5,7 +5,7 @@
 //! * While the destination is blamed, one request at a time is sent, and probes look for such a success: a group that
 //!   has not failed, or a later event.
 //! * Every event that enters leaves in exactly one [`Verdict`].
-//! * With one request in flight, events of a group keep their order, except for canaries and suspects.
+//! * With one request in flight, events of a group keep their order, except for canaries, witnesses and suspects.
 //!
 //! The dispatcher has no clock and performs no I/O.
 //!
@@ -15,7 +15,8 @@
 //!   turns. `RequestError::Denied` (credentials, missing target) backs off longer.
 //! * **A group**, if another group succeeds, or the response has an error for each of the group's events. The group
 //!   gets its own queue, dispatcher and spool.
-//! * **An event that the server rejects.** It becomes a dead letter. A request that is rejected as a whole is bisected.
+//! * **An event that the server rejects.** It becomes a dead letter. A request that is rejected as a whole is bisected,
+//!   and unless the answer is about the content, the event needs a witness: see [`refusals`].
 //! * **An event whose request fails three times** while another succeeds. The request is bisected, and the event is
 //!   retried as a *suspect*. By default it becomes a dead letter after 10 attempts over 5 minutes.
 //!
@@ -40,9 +41,12 @@ use crate::output::network_sink::{
 use crate::output::{FrameResult, Rejection};
 use crate::sorting::SharedSort as _;
 
+mod refusals;
 mod routes;
 mod suspects;
 
+use refusals::Refusals;
+pub(super) use refusals::{WitnessPlace, index_from_end};
 use routes::Routes;
 pub(super) use routes::{FailingGroup, GroupKey, MAX_QUEUES, group_key};
 use suspects::{Suspects, Suspicion};
@@ -89,6 +93,10 @@ pub(super) struct Attempt {
     pub(super) request: Request,
     role: Role,
     sent_at: Instant,
+    /// Its place among the dispatcher's attempts, from 1.
+    number: u64,
+    /// Whether its group had stored another event since the request's first refusal.
+    has_witness: bool,
 }
 
 /// Why a request is sent.
@@ -103,6 +111,8 @@ enum Role {
     Lookahead(SpooledEvent),
     /// The retry of a single event that fails while other requests succeed.
     Suspect(Suspicion),
+    /// A probe with another event of a refused event's group, from memory or unread from the spool.
+    Witness(Option<SpooledEvent>),
 }
 
 /// A decision for the queue to carry out.
@@ -159,6 +169,8 @@ enum Phase {
     Bisecting,
     /// That canary failed too, so requests are retried unchanged for the rest of the outage.
     Confirmed,
+    /// The destination refuses the first event and all witnesses. That event is retried, and followed by new witnesses.
+    Refused,
 }
 
 /// What a response tells about the cause of its failure.
@@ -173,6 +185,8 @@ enum Cause {
     Denied,
     /// The server will never accept one of the events.
     Rejected,
+    /// The server refuses one of the events, or any event.
+    Refused,
 }
 
 /// An attempt that stored nothing.
@@ -188,6 +202,9 @@ pub(super) struct Dispatcher<'a> {
     /// Requests to retry, in order.
     retries: VecDeque<Request>,
     suspects: Suspects,
+    refusals: Refusals,
+    /// The number of started attempts.
+    attempts: u64,
     routes: Routes<'a>,
     in_flight: usize,
     outage: Outage,
@@ -210,6 +227,8 @@ impl<'a> Dispatcher<'a> {
             batcher: Batcher::new(options),
             retries: VecDeque::new(),
             suspects: Suspects::new(options.in_flight),
+            refusals: Refusals::default(),
+            attempts: 0,
             routes: Routes::new(sink, sink.has_groups()),
             in_flight: 0,
             outage: Outage::default(),
@@ -224,10 +243,12 @@ impl<'a> Dispatcher<'a> {
     /// in a backoff.
     pub(super) fn for_group(&mut self, key: GroupKey, failed_until: Option<Instant>, now: Instant) -> Self {
         self.routes.open(key);
+        let may_be_refused = failed_until.is_some() && self.refusals.has_any();
+        let phase = if may_be_refused { Phase::Refused } else { Phase::Retrying };
         Dispatcher {
             routes: Routes::new(self.sink, false),
             retry_delay: self.retry_delay,
-            outage: Outage { failures: u32::from(failed_until.is_some()), ..Outage::default() },
+            outage: Outage { failures: u32::from(failed_until.is_some()), phase, ..Outage::default() },
             ..Dispatcher::new(self.sink, self.options, failed_until.unwrap_or(now))
         }
     }
@@ -241,6 +262,11 @@ impl<'a> Dispatcher<'a> {
     pub(super) fn add(&mut self, parts: Vec<FrameRange>, now: Instant) {
         for part in self.reroute(parts) {
             self.batcher.add(&part.batch, part.from, part.to, now);
+            if self.outage.phase == Phase::Refused
+                && let Some(time) = self.refusals.earliest_retry()
+            {
+                self.resume_at = self.resume_at.min(time);
+            }
         }
     }
 
@@ -267,7 +293,8 @@ impl<'a> Dispatcher<'a> {
 
     /// Whether the concurrency limit allows another attempt.
     pub(super) fn has_free_slot(&self) -> bool {
-        self.in_flight < if self.is_failing() { 1 } else { self.options.in_flight }
+        let is_probing = self.is_failing() || self.refusals.is_inquiring();
+        self.in_flight < if is_probing { 1 } else { self.options.in_flight }
     }
 
     /// Whether the destination is blamed.
@@ -282,7 +309,7 @@ impl<'a> Dispatcher<'a> {
 
     /// Whether no request waits, except for suspects.
     pub(super) fn is_empty(&self) -> bool {
-        self.retries.is_empty() && self.batcher.is_empty()
+        self.retries.is_empty() && self.batcher.is_empty() && !self.refusals.is_inquiring()
     }
 
     /// Whether suspects wait or are in flight.
@@ -354,8 +381,10 @@ impl<'a> Dispatcher<'a> {
 
     fn start(&mut self, mut request: Request, role: Role, now: Instant) -> Attempt {
         self.in_flight += 1;
+        self.attempts += 1;
         request.first_sent_at.get_or_insert(now);
-        Attempt { request, role, sent_at: now }
+        let has_witness = self.refusals.has_witness(&request);
+        Attempt { request, role, sent_at: now, number: self.attempts, has_witness }
     }
 
     fn take_due(&mut self, demand: Demand, now: Instant) -> Option<(Request, Role)> {
@@ -371,6 +400,7 @@ impl<'a> Dispatcher<'a> {
         // The result of a new request shows whether the failing one or the destination is at fault.
         let yields = self.is_failing()
             && !self.is_ordered()
+            && self.outage.phase != Phase::Refused
             && self.retries.front().is_some_and(|first| first.attempts >= ATTEMPTS_BEFORE_YIELD);
         let retry = self.retries.pop_front_if(|_| !yields);
         let request = retry.or_else(|| self.batcher.next(now, flush)).or_else(|| self.retries.pop_front())?;
@@ -425,8 +455,12 @@ impl<'a> Dispatcher<'a> {
         if let Role::Suspect(_) = attempt.role {
             self.suspects.finish_attempt();
         }
+        self.record_evidence(&mut attempt, &result);
         match (attempt.role, result.map_err(|error| self.classify(error))) {
-            (Role::Lookahead(event), result) => self.record_lookahead(&attempt.request, event, result, now),
+            (Role::Witness(_), Err(failure)) => self.record_failed_witness(&attempt.request, failure, now),
+            (Role::Lookahead(event) | Role::Witness(Some(event)), result) => {
+                self.record_lookahead(&attempt.request, event, result, now);
+            }
             (_, Ok(SinkResponse::AllStored)) => {
                 self.record_success(attempt.request.group(), now);
                 self.verdicts.push_back(Verdict::Stored(attempt.request.parts));
@@ -440,9 +474,14 @@ impl<'a> Dispatcher<'a> {
                     _ => self.halve(attempt.request, 0),
                 }
             }
+            (_, Err((Cause::Refused, rejection))) => self.record_refusal(attempt, rejection),
             (_, Err(failure)) => self.record_failure(attempt, failure, now),
         }
-        // The waiting events of newly blamed groups move to their queues, in order.
+        self.move_blamed_groups(now);
+    }
+
+    /// Moves the waiting events of newly blamed groups to their queues, in order.
+    fn move_blamed_groups(&mut self, now: Instant) {
         if let Some(opened) = self.routes.take_changes() {
             self.verdicts.extend(opened.into_iter().map(Verdict::GroupFails));
             let retries = std::mem::take(&mut self.retries);
@@ -458,6 +497,9 @@ impl<'a> Dispatcher<'a> {
             RequestError::ServerError { status, reason } => (Cause::Unknown, Some(status), reason),
             RequestError::Denied { reason } => (Cause::Denied, None, reason),
             RequestError::TooLarge { reason } => (Cause::Rejected, Some(413), reason),
+            RequestError::Rejected { status: Some(status), reason } if !self.sink.rejects_only_content() => {
+                (Cause::Refused, Some(status), reason)
+            }
             RequestError::Rejected { status, reason } => (Cause::Rejected, status, reason),
         };
         (cause, Rejection { status, reason })
@@ -484,7 +526,7 @@ impl<'a> Dispatcher<'a> {
                 Some(FrameResult::Rejected(_)) => {}
                 _ => return,
             },
-            Ok(SinkResponse::Stopped { .. }) | Err((Cause::Rejected, _)) => {}
+            Ok(SinkResponse::Stopped { .. }) | Err((Cause::Rejected | Cause::Refused, _)) => {}
             Err(_) => return,
         }
         self.record_success(request.group(), now);
@@ -645,7 +687,11 @@ impl<'a> Dispatcher<'a> {
         let mut delay = self.delay(cause, self.outage.failures);
         let is_alone = self.is_ordered() || self.is_empty() && self.in_flight == 0;
         let is_server_error = cause == Cause::Unknown && rejection.status.is_some();
-        if !is_server_error {
+        if cause == Cause::Refused {
+            self.outage.phase = Phase::Refused;
+        } else if self.outage.phase == Phase::Refused {
+            self.outage.phase = Phase::Retrying;
+        } else if !is_server_error {
             self.end_bisecting(Phase::Retrying);
         } else if is_alone && self.outage.phase == Phase::Retrying {
             self.outage.phase = Phase::Bisecting;
@@ -699,7 +745,7 @@ impl<'a> Dispatcher<'a> {
     fn delay(&self, cause: Cause, failures: u32) -> Duration {
         let backoff = |requested| (self.retry_delay)(self.options, requested, failures);
         match cause {
-            Cause::Unknown | Cause::Unavailable | Cause::Rejected => backoff(None),
+            Cause::Unknown | Cause::Unavailable | Cause::Rejected | Cause::Refused => backoff(None),
             Cause::Throttled(requested) => backoff(Some(requested)),
             Cause::Denied => backoff(None).max(DENIED_BACKOFF.min(self.options.max_backoff)),
         }
@@ -717,7 +763,7 @@ impl<'a> Dispatcher<'a> {
         }
         match role {
             Role::Canary(at) => self.retries.insert(at.min(self.retries.len()), request),
-            _ if self.is_ordered() => self.retries.push_front(request),
+            _ if self.is_ordered() || self.outage.phase == Phase::Refused => self.retries.push_front(request),
             _ => self.retries.push_back(request),
         }
     }

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use futures_util::stream::FuturesUnordered;
 use tokio::time::Instant;
@@ -90,12 +91,45 @@ impl<'a> DeliveryQueues<'a> {
             queue.write_dead_letters(now);
         }
         self.exchange();
+        if closing && !self.main.context.stopping.load(Ordering::Relaxed) {
+            self.end_input(now);
+        }
 
         let mark = self.drain_mark.get_or_insert_with(|| DrainMark::new(&self.main, now));
         if let Some(time) = mark.poll(&self.main, &self.groups) {
             self.main.context.health.set_drained_at(time.into_std());
             self.drain_mark = None;
         }
+    }
+
+    /// Tells each dispatcher once its queue has got all of its events.
+    fn end_input(&mut self, now: Instant) {
+        if !self.main.blocked.is_empty() {
+            return;
+        }
+        self.main.dispatcher.end_input(now);
+        if self.main.has_read_spool() {
+            for queue in self.groups.values_mut().filter(|queue| queue.blocked.is_empty()) {
+                queue.dispatcher.end_input(now);
+            }
+        }
+    }
+
+    /// The error of a destination that still refuses the last events of an input, if they have no spool to wait in.
+    fn final_refusal(&self) -> Option<String> {
+        let mut error = None;
+        for queue in std::iter::once(&self.main).chain(self.groups.values()) {
+            let dispatcher = &queue.dispatcher;
+            if !dispatcher.has_input_ended() || queue.may_spool() {
+                return None;
+            }
+            if dispatcher.is_paused() && queue.may_leave_events() {
+                error = error.or_else(|| queue.current_error());
+            } else if !dispatcher.is_empty() || dispatcher.in_flight() > 0 {
+                return None;
+            }
+        }
+        error
     }
 
     /// Transfers batches and acks between queues, and removes the queues of recovered groups.
@@ -218,7 +252,9 @@ impl<'a> DeliveryQueues<'a> {
 
     /// The reason to abort delivery with events pending, if any.
     pub(super) fn abort_reason(&self) -> Option<String> {
-        self.main.abort_reason().or_else(|| self.groups.values().find_map(DeliveryQueue::abort_reason))
+        let reason =
+            std::iter::once(&self.main).chain(self.groups.values()).find_map(DeliveryQueue::abort_reason);
+        reason.or_else(|| self.final_refusal())
     }
 
     /// Persists as many pending events as possible and closes the sink.

@@ -2,16 +2,28 @@
 
 use std::collections::HashSet;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
 use super::dispatcher::{Attempt, Dispatcher, MAX_QUEUES};
-use super::{FrameRange, InFlightBatch, Request, Spool};
+use super::{Chunk, FrameRange, InFlightBatch, Request, Spool};
 
 /// Minimum time between searches, and the most that one reads.
 const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_SEARCH_BYTES: usize = 256 << 20;
+
+/// An unread entry as a batch, and the indices of its events that are not acknowledged.
+pub(super) fn unacked_events(spool: &Spool, entry: u64, chunk: Chunk) -> (Arc<InFlightBatch>, Vec<u32>) {
+    let frames = chunk.frames.len() as u32;
+    let batch = InFlightBatch::untracked(chunk);
+    for (from, to) in spool.acked_events(entry) {
+        batch.ack(from.min(frames), to.min(frames));
+    }
+    let events = batch.unacked_ranges().into_iter().flat_map(|(from, to)| from..to).collect();
+    (batch, events)
+}
 
 /// Progress of the search through the unread entries.
 #[derive(Debug, Default)]
@@ -39,13 +51,9 @@ impl Lookahead {
         let (mut found, mut bytes) = (None, 0);
         // Reading reports a damaged spool when it gets there.
         let _ = spool.peek(self.next_entry, |entry, chunk| {
-            let frames = chunk.frames.len() as u32;
             bytes += chunk.bytes.len();
-            let batch = InFlightBatch::untracked(chunk);
-            for (from, to) in spool.acked_events(entry) {
-                batch.ack(from.min(frames), to.min(frames));
-            }
-            for at in batch.unacked_ranges().into_iter().flat_map(|(from, to)| from..to) {
+            let (batch, events) = unacked_events(spool, entry, chunk);
+            for at in events {
                 let group = batch.group_of(at);
                 if dispatcher.has_failed(group) || self.passed.contains(group) {
                     continue;

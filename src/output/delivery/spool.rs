@@ -209,6 +209,11 @@ impl Spool {
         self.next >= self.end()
     }
 
+    /// The numbers of the entries that have not been read.
+    pub fn unread(&self) -> std::ops::Range<u64> {
+        self.next..self.end()
+    }
+
     /// The number of the next entry.
     pub fn end(&self) -> u64 {
         self.segments.back().map_or(self.cursor, SpoolSegment::end)

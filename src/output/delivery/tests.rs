@@ -15,6 +15,7 @@ use crate::output::http_client::RequestBody;
 use crate::output::network_sink::{RequestFrame, SinkResponse};
 use crate::output::{Frame, FrameResult, Rejection, SendError};
 
+mod refusals;
 mod schedules;
 
 type Script = dyn Fn(usize, &[String]) -> Result<SinkResponse, RequestError> + Send + Sync;

@@ -74,6 +74,8 @@ pub(super) fn check(response: &HttpResponse, target: &str) -> Result<(), Request
         // Wrong address, account or format: every event would fail, and none is at fault.
         300..=399 | 401..=407 | 410 | 411 | 415 | 421 | 426 | 451 => RequestError::Denied { reason },
         _ if refuses_credentials(response) => RequestError::Denied { reason },
+        // AWS services answer 400 where others answer 404.
+        400 if aws_error_type(response).contains("NotFound") => RequestError::Denied { reason },
         413 => RequestError::TooLarge { reason },
         other => RequestError::Rejected { status: Some(other), reason },
     })

@@ -5,6 +5,7 @@
 //! * A response that is truncated or has the wrong number of items is invalid, and the request is retried.
 
 use std::borrow::Cow;
+use std::collections::HashSet;
 use std::time::Duration;
 
 use serde::Deserialize;
@@ -190,6 +191,32 @@ fn is_state_error(rejection: &Rejection) -> bool {
     STATE_ERRORS.iter().any(|state| rejection.reason.starts_with(state))
 }
 
+/// Retries the rejected documents of an index that has stored none, unless the error is about a document.
+pub(super) fn retry_refusals_of_indices<'a>(
+    indices: impl Iterator<Item = &'a [u8]>,
+    results: &mut [FrameResult],
+) {
+    let indices: Vec<&[u8]> = indices.collect();
+    let stored = indices.iter().zip(&*results).filter(|(_, result)| **result == FrameResult::Stored);
+    let working: HashSet<&[u8]> = stored.map(|(index, _)| *index).collect();
+
+    for (index, result) in indices.iter().zip(results) {
+        if let FrameResult::Rejected(rejection) = result
+            && !working.contains(index)
+            && !is_about_document(rejection)
+        {
+            *result = FrameResult::Retry(rejection.clone());
+        }
+    }
+}
+
+/// Whether the error is one of parsing, mapping or processing a document.
+fn is_about_document(rejection: &Rejection) -> bool {
+    const TYPES: [&str; 5] = ["pars", "mapp", "x_content", "illegal_argument", "script"];
+    let kind = rejection.reason.split(':').next().unwrap_or_default();
+    rejection.status != Some(400) || TYPES.iter().any(|part| kind.contains(part))
+}
+
 /// Whether a node or the cluster is overloaded or did not respond. Neither is specific to an index.
 fn is_overload(rejection: &Rejection) -> bool {
     match rejection.status {
@@ -270,6 +297,21 @@ fn describe_failure(failure: Option<&BulkFailure<'_>>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_unknown_error_blames_a_document_only_if_its_index_stores_others() {
+        let error = |reason: &str| Rejection { status: Some(400), reason: reason.to_owned() };
+        let (name, mapping) =
+            (error("invalid_index_name_exception: no"), error("mapper_parsing_exception: no"));
+        let rejected = |error: &Rejection| FrameResult::Rejected(error.clone());
+
+        let mut results = [rejected(&name), rejected(&mapping), rejected(&name), FrameResult::Stored];
+        retry_refusals_of_indices(["a", "b", "c", "c"].into_iter().map(str::as_bytes), &mut results);
+        assert_eq!(
+            results,
+            [FrameResult::Retry(name.clone()), rejected(&mapping), rejected(&name), FrameResult::Stored]
+        );
+    }
 
     fn read(body: &str, sent: usize) -> Result<ChunkResult, RequestError> {
         parse_response(body.as_bytes(), sent, true, "http://a")

@@ -31,6 +31,7 @@ pub(super) struct BodyTemplate {
     templates: Vec<(Template, Node)>,
     /// The value of each reference.
     values: BTreeMap<String, String>,
+    index: Option<Template>,
 }
 
 #[derive(Debug)]
@@ -92,6 +93,12 @@ impl BodyTemplate {
         let mut template = BodyTemplate::default();
         if matches!(body.node.value, NodeValue::Map(_) | NodeValue::List(_)) {
             template.add(body, diags);
+            let index = body.node.get("index");
+            let index = template
+                .templates
+                .iter()
+                .find(|(_, node)| Some(&node.range) == index.map(|index| &index.range));
+            template.index = index.map(|(index, _)| index.clone());
         } else {
             let help = Some("write body: { text: \"{message}\" }".to_owned());
             diags.error(
@@ -227,12 +234,14 @@ impl BodyTemplate {
         (!self.pieces.iter().any(|piece| matches!(piece, BodyPiece::Event))).then_some(fields)
     }
 
-    /// Whether a string of the body has the event's time.
+    /// The member `index`, in which Splunk's collector reads an event's destination.
+    pub(super) fn index(&self) -> Option<&Template> {
+        self.index.as_ref()
+    }
+
+    /// Whether the body has the event's time.
     pub(super) fn has_time(&self) -> bool {
-        self.templates
-            .iter()
-            .flat_map(|(template, _)| template.fields())
-            .any(|(field, _)| field == Field::TIMESTAMP)
+        self.fields().is_none_or(|mut fields| fields.any(|field| field == Field::TIMESTAMP))
     }
 
     /// Appends an event's header and body line, and returns the length of the header.
@@ -249,7 +258,7 @@ impl BodyTemplate {
                     header.extend(((bytes.len() - start) as u32).to_le_bytes());
                 }
                 BodyPiece::Event => {
-                    ndjson::encode(event, Some(event.id()), bytes);
+                    ndjson::encode_sent(event, event.id(), bytes);
                     bytes.pop();
                 }
                 BodyPiece::Value(field) => {

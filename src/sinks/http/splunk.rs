@@ -52,10 +52,13 @@ pub(super) fn stored_events(reply: &HttpResponse, request: &Request) -> Option<u
     (1..request.len()).contains(&stored).then_some(stored)
 }
 
-/// The remedy, if a rejection is about the token, and so would make a dead letter of every event.
-pub(super) fn remedy_for_token(reply: &HttpResponse) -> Option<&'static str> {
+/// The remedy, if a rejection is about the token or, with `has_index`, about the index that all events of the request have.
+pub(super) fn remedy(reply: &HttpResponse, has_index: bool) -> Option<&'static str> {
     let error: CollectorError = serde_json::from_slice(&reply.body).ok()?;
     match error.code {
+        INCORRECT_INDEX if has_index && error.text.eq_ignore_ascii_case("incorrect index") => {
+            Some("add the index to those that the token allows")
+        }
         _ if !is_splunk(reply) && !error.text.to_lowercase().contains("data channel") => None,
         CHANNEL_MISSING | INVALID_CHANNEL => Some("turn off the token's indexer acknowledgment"),
         INVALID_TOKEN | TOKEN_DISABLED => Some("check the token"),

@@ -2,7 +2,7 @@
 //!
 //! * Errors that OTLP defines as retryable are retried after the requested delay. So is HTTP 500, which OTLP would
 //!   drop: duplicates are preferable to loss.
-//! * A rejected request is halved until one record remains, which becomes a dead letter.
+//! * A rejected request is halved to find the record at fault, if there is one.
 //! * A partial success must not be retried and does not identify the rejected records, so all of the request's records
 //!   become dead letters that state how many were rejected.
 
