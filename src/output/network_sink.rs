@@ -245,7 +245,7 @@ pub struct Request {
     pub(crate) first_attempt_at: Option<crate::event::Nanos>,
     /// The same time on the monotonic clock.
     pub(crate) first_sent_at: Option<tokio::time::Instant>,
-    /// How many attempts its queue had started when these events were first refused.
+    /// If these events were refused: the number of the last attempt that cannot be a witness against them.
     pub(crate) refused_after: Option<u64>,
 }
 

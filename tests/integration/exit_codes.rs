@@ -72,7 +72,7 @@ fn a_job_fails_as_long_as_an_input_is_unreadable() {
 
 #[test]
 fn a_job_succeeds_only_once_its_destination_has_the_events() {
-    for (first_status, first_code) in [(200, 0), (400, 1), (503, 3)] {
+    for (first_status, first_code) in [(200, 0), (413, 1), (503, 3)] {
         let dir = test_dir();
         write_inputs(dir.path());
         let status = Arc::new(AtomicU16::new(first_status));

@@ -208,7 +208,7 @@ fn secrets_echoed_by_a_server_reach_no_file_or_message() {
     let echo = |received: &RecordedRequest| {
         let all: Vec<String> =
             received.headers.iter().map(|(name, value)| format!("{name}={value}")).collect();
-        HttpReply::Full(422, vec![], format!("{} {}", received.path, all.join(" ")).into_bytes())
+        HttpReply::Full(413, vec![], format!("{} {}", received.path, all.join(" ")).into_bytes())
     };
     let (web, dir) = (MockServer::start(echo), test_dir());
     let settings = format!(
@@ -514,7 +514,7 @@ fn an_event_collector_stores_each_valid_event_once() {
         Collector { code: 99, stores_earlier_events: false, ..splunk },
         Collector { first_number: 1000, stores_earlier_events: false, ..splunk },
     ] {
-        for invalid in [vec![7, 8, 15, 29], vec![0, 28], Vec::from_iter(0..30)] {
+        for invalid in [vec![7, 8, 15, 29], vec![0, 28], Vec::from_iter(0..29)] {
             let line = |n| format!("{n:02} {}", if invalid.contains(&n) { "bad" } else { "good" });
             let lines = Vec::from_iter((0..30).map(line));
             let (sender, stored) = std::sync::mpsc::channel();

@@ -18,7 +18,7 @@ fn run(name: &str, dir: &Path, server: &str) -> Mcpp {
     let replace =
         |text: &str, pattern, new: &str| regex::Regex::new(pattern).unwrap().replace(text, new).into_owned();
     let text = replace(&text_of(name), "docker: .*", "file: { paths: [shop.log], deployment: shop }");
-    write_file(dir, "p.yaml", replace(&text, "url: .*?://[^/]+", &format!("url: {server}")));
+    write_file(dir, "p.yaml", replace(&text, "url: .*?://[^/\n]+", &format!("url: {server}")));
     mcpp(["run", "p.yaml", "--once", "--data-dir=data"]).current_dir(dir)
 }
 

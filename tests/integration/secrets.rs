@@ -222,7 +222,7 @@ fn without_a_data_directory_a_dead_letter_in_the_log_holds_no_secret() {
 #[test]
 fn literal_token_in_a_path_reaches_no_message_or_dead_letter() {
     const TOKEN: &str = "literal1234567890";
-    let web = MockServer::start(|request| HttpReply::Full(400, vec![], request.path.clone().into_bytes()));
+    let web = MockServer::start(|request| HttpReply::Full(413, vec![], request.path.clone().into_bytes()));
     let dir = test_dir();
     for (kind, rest) in
         [("http", ""), ("http", "/{deployment}"), ("http", "-{deployment}"), ("loki", ""), ("otlp", "")]

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::DeliveryQueue;
-use super::dispatcher::{AttemptResult, GroupKey, group_key};
+use super::dispatcher::{AttemptResult, GroupKey, group_key, is_about_content};
 use crate::output::network_sink::{Request, RequestError, SinkResponse};
 use crate::output::{FrameResult, Rejection};
 use crate::text::human;
@@ -66,9 +66,7 @@ impl DeliveryQueue<'_> {
             Ok(SinkResponse::Each { results, .. }) => {
                 results.iter().any(|result| matches!(result, FrameResult::Rejected(_)))
             }
-            Err(RequestError::Rejected { status, .. }) => {
-                status.is_none() || self.sink.rejects_only_content()
-            }
+            Err(RequestError::Rejected { status, .. }) => is_about_content(self.sink, *status),
             Err(RequestError::TooLarge { .. }) => true,
             _ => false,
         };

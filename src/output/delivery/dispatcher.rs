@@ -46,7 +46,7 @@ mod routes;
 mod suspects;
 
 use refusals::Refusals;
-pub(super) use refusals::{WitnessPlace, index_from_end};
+pub(super) use refusals::{WitnessPlace, index_from_end, is_about_content};
 use routes::Routes;
 pub(super) use routes::{FailingGroup, GroupKey, MAX_QUEUES, group_key};
 use suspects::{Suspects, Suspicion};
@@ -243,7 +243,7 @@ impl<'a> Dispatcher<'a> {
     /// in a backoff.
     pub(super) fn for_group(&mut self, key: GroupKey, failed_until: Option<Instant>, now: Instant) -> Self {
         self.routes.open(key);
-        let may_be_refused = failed_until.is_some() && self.refusals.has_any();
+        let may_be_refused = failed_until.is_some() && self.refusals.earliest_retry().is_some();
         let phase = if may_be_refused { Phase::Refused } else { Phase::Retrying };
         Dispatcher {
             routes: Routes::new(self.sink, false),
@@ -497,8 +497,8 @@ impl<'a> Dispatcher<'a> {
             RequestError::ServerError { status, reason } => (Cause::Unknown, Some(status), reason),
             RequestError::Denied { reason } => (Cause::Denied, None, reason),
             RequestError::TooLarge { reason } => (Cause::Rejected, Some(413), reason),
-            RequestError::Rejected { status: Some(status), reason } if !self.sink.rejects_only_content() => {
-                (Cause::Refused, Some(status), reason)
+            RequestError::Rejected { status, reason } if !is_about_content(self.sink, status) => {
+                (Cause::Refused, status, reason)
             }
             RequestError::Rejected { status, reason } => (Cause::Rejected, status, reason),
         };

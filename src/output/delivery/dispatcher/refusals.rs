@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::{Attempt, AttemptResult, Cause, Dispatcher, Failure, Phase, Role, SpooledEvent, Verdict};
-use crate::output::network_sink::{FrameRange, Request, SinkResponse};
+use crate::output::network_sink::{FrameRange, NetworkSink, Request, SinkResponse};
 use crate::output::{FrameResult, Rejection};
 
 /// How many of the events after a refused one are witnesses in their order.
@@ -42,14 +42,28 @@ pub fn index_from_end(share: f64, count: usize) -> Option<usize> {
     count.checked_sub(1 + (share * count as f64) as usize)
 }
 
-/// What is known about a group that has had a refusal.
+/// Whether a request's rejection with this status needs no witness. A conflict (409) is with something that an event has.
+pub fn is_about_content(sink: &dyn NetworkSink, status: Option<u16>) -> bool {
+    matches!(status, None | Some(409)) || sink.rejects_only_content()
+}
+
+/// What is known about a group.
 #[derive(Debug, Default)]
 struct Evidence {
     /// The number of the latest attempt that the destination accepted.
     accepted: u64,
-    /// Since then: the witnesses that were called in their order, and whether an inquiry has ended without a result.
+    /// Since then: the witnesses that were called in their order, and how the last inquiry has ended.
     witnesses: usize,
-    is_paused: bool,
+    pause: Option<Pause>,
+}
+
+/// The state of a group after an inquiry without a result.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Pause {
+    /// Witnesses may still arrive.
+    Open,
+    /// The input had ended.
+    Final,
 }
 
 /// The search for a witness against one event.
@@ -73,11 +87,6 @@ pub(super) struct Refusals {
 }
 
 impl Refusals {
-    /// Whether any request has been refused.
-    pub(super) fn has_any(&self) -> bool {
-        !self.groups.is_empty()
-    }
-
     pub(super) fn is_inquiring(&self) -> bool {
         self.inquiry.is_some()
     }
@@ -93,13 +102,17 @@ impl Refusals {
         self.paused_at.map(|at| at + MIN_PAUSE)
     }
 
-    /// Records that a request was refused when `attempts` attempts had started.
-    fn record_refusal(&mut self, request: &mut Request, attempts: u64) {
-        request.refused_after.get_or_insert(attempts);
+    /// Records that the destination has accepted the attempt with this number.
+    fn record_accepted(&mut self, group: &str, number: u64) {
         if self.groups.len() >= MAX_GROUPS {
             self.groups.clear();
         }
-        self.groups.entry(request.group().to_owned()).or_default();
+        let evidence = self.groups.entry(group.to_owned()).or_default();
+        *evidence = Evidence { accepted: evidence.accepted.max(number), ..Evidence::default() };
+    }
+
+    fn pause_of(&self, group: &str) -> Option<Pause> {
+        self.groups.get(group)?.pause
     }
 }
 
@@ -138,7 +151,7 @@ impl Dispatcher<'_> {
             return Some((group, WitnessPlace::After(evidence.witnesses - 1)));
         }
 
-        let is_retry = evidence.is_paused && !*has_input_ended;
+        let is_retry = evidence.pause.is_some() && !*has_input_ended;
         inquiry.spread += 1;
         if inquiry.spread > if is_retry { SPREAD_WITNESSES_OF_A_RETRY } else { SPREAD_WITNESSES } {
             return None;
@@ -191,15 +204,31 @@ impl Dispatcher<'_> {
             return self.verdicts.push_back(Verdict::EventFails(accused.request, rejection));
         }
 
-        self.refusals.groups.entry(group.to_owned()).or_default().is_paused = true;
+        let pause = if self.refusals.has_input_ended { Pause::Final } else { Pause::Open };
+        self.refusals.groups.entry(group.to_owned()).or_default().pause = Some(pause);
         self.refusals.paused_at = Some(now);
         self.record_failure(accused, (Cause::Refused, rejection), now);
         self.move_blamed_groups(now);
+
+        // Each paused group gets its last inquiry before the run ends.
+        let is_open = |request: &Request| self.refusals.pause_of(request.group()) == Some(Pause::Open);
+        if pause == Pause::Final && self.retries.iter().any(is_open) {
+            self.resume_at = now;
+        }
     }
 
     /// Handles a refused request.
     pub(super) fn record_refusal(&mut self, mut attempt: Attempt, rejection: Rejection) {
-        self.refusals.record_refusal(&mut attempt.request, self.attempts);
+        // A concurrent request may have been stored just before the destination vanished, so it is no witness. That risk
+        // is small for a single event or a run's first requests, which may be all that there is.
+        let is_first = attempt.number <= self.options.in_flight as u64;
+        let accepts_concurrent = attempt.request.len() == 1 || is_first;
+        attempt.request.refused_after.get_or_insert(if accepts_concurrent {
+            attempt.number
+        } else {
+            self.attempts
+        });
+
         if attempt.request.len() > 1 {
             self.halve(attempt.request, 0);
         } else if attempt.has_witness {
@@ -244,12 +273,12 @@ impl Dispatcher<'_> {
             }
             // The stored events are witnesses against the one after them.
             SinkResponse::Stopped { .. } => {
-                self.refusals.record_refusal(&mut attempt.request, attempt.number - 1);
+                attempt.request.refused_after.get_or_insert(attempt.number - 1);
                 true
             }
         };
-        if is_accepted && let Some(group) = self.refusals.groups.get_mut(attempt.request.group()) {
-            *group = Evidence { accepted: group.accepted.max(attempt.number), ..Evidence::default() };
+        if is_accepted {
+            self.refusals.record_accepted(attempt.request.group(), attempt.number);
         }
     }
 
