@@ -449,9 +449,6 @@ impl LogsArgs {
                 filter.insert(key.to_owned(), json!(regex));
             }
         }
-        if self.filter.is_some() {
-            filter.extend(["failed_calls", "fatal"].map(|key| (key.to_owned(), json!(true))));
-        }
         if self.whole_record {
             filter.insert("whole_record".to_owned(), json!(true));
         }

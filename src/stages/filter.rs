@@ -3,6 +3,7 @@
 //! * Filtering marks rows and moves nothing.
 //! * A pattern is tried separately on the normalised level (`WARN` also as `WARNING`), the level as written, and the
 //!   whole joined message.
+//! * `match` takes a `FATAL` event and a failed tool call for an `ERROR`. `exclude` drops only what it names.
 
 mod context;
 pub(super) mod owned_event;
@@ -49,14 +50,10 @@ pub enum FilterSettings {
 #[derive(Deserialize, JsonSchema, Debug, Default)]
 #[serde(deny_unknown_fields)]
 pub struct FilterPatterns {
-    /// Keep events whose level (normalised or as written) or message matches this regular expression. GNU-style
-    /// alternation, a `|` preceded by a backslash, also works.
+    /// Keep events whose level (normalised or as written) or message matches this regular expression. `FATAL` events and
+    /// failed tool calls count as `ERROR`. GNU-style alternation, a `|` preceded by a backslash, also works.
     #[serde(rename = "match")]
     pub matching: Option<String>,
-    /// With `match`: a failed tool call also has the level `ERROR`, whatever level it was logged at. Default: `false`.
-    pub failed_calls: Option<bool>,
-    /// With `match`: a `FATAL` event also has the level `ERROR`. Default: `false`.
-    pub fatal: Option<bool>,
     /// With `match`: also try it on the record's text as it was read, and on the values of its fields. Default: `false`.
     pub whole_record: Option<bool>,
     /// Drop events whose level or message matches this regular expression.
@@ -141,10 +138,11 @@ impl Filter {
                 }
             }
         }
-        filter.matches_failed_calls = patterns.failed_calls == Some(true)
-            && filter.matching.as_ref().is_some_and(|pattern| pattern.levels[Level::Error as usize - 1]);
-        if let Some(pattern) = filter.matching.as_mut().filter(|_| patterns.fatal == Some(true)) {
-            pattern.levels[Level::Fatal as usize - 1] |= pattern.levels[Level::Error as usize - 1];
+        if let Some(pattern) = &mut filter.matching
+            && pattern.levels[Level::Error as usize - 1]
+        {
+            pattern.levels[Level::Fatal as usize - 1] = true;
+            filter.matches_failed_calls = true;
         }
         filter.searches_whole = patterns.whole_record == Some(true);
         if let Some(text) = &patterns.condition {
@@ -401,7 +399,7 @@ impl Map for Filter {
     fn pushdown_hint(&self, input: &Schema, stage_literals: StageLiterals<'_>) -> PushdownHint {
         // Records with the literals of `extract` always pass the prefilter, and those include all failed calls.
         if self.matches_failed_calls && stage_literals("extract").is_none() {
-            return PushdownHint::Drops(Err("`failed_calls` keeps additional events".into()));
+            return PushdownHint::Drops(Err("an exported record of any level may be a failed call".into()));
         }
         PushdownHint::Drops(self.requirement(Upstream { schema: input, stage_literals }).to_literals())
     }
@@ -435,6 +433,8 @@ mod tests {
             (Some(Level::Error), "50", "ERR: \\\"no\\\" space"),
             (Some(Level::Info), "INFO", "Tool 'x' failed\\n  ERROR below"),
             (None, "", "plain|text"),
+            (Some(Level::Fatal), "CRITICAL", "out of memory"),
+            (Some(Level::Info), "INFO", "answered"),
         ]
         .into_iter()
         .enumerate()
@@ -446,17 +446,19 @@ mod tests {
                 batch.set(at, Field::LEVEL_TEXT, Cell::Text(written));
             }
         }
+        let class = batch.text.push(b"error");
+        batch.set(5, Field::TOOL_ERROR, Cell::Text(class));
         filter.apply(&mut batch);
-        assert_eq!(batch.alive().count() as u64 + batch.counts.dropped[0], 4);
+        assert_eq!(batch.alive().count() as u64 + batch.counts.dropped[0], 6);
         batch.alive().collect()
     }
 
     #[test]
     fn filters_keep_matching_events() {
         for (settings, rows) in [
-            ("level >= WARN", vec![0, 1]),
-            ("match: ERROR|WARN", vec![0, 1, 2]),
-            (r"match: 'ERROR\|WARN'", vec![0, 1, 2]),
+            ("level >= WARN", vec![0, 1, 4]),
+            ("match: ERROR|WARN", vec![0, 1, 2, 4, 5]),
+            (r"match: 'ERROR\|WARN'", vec![0, 1, 2, 4, 5]),
             ("match: WARNING", vec![0]),
             ("match: ^WARN$", vec![0]),
             ("match: ^warning$", vec![0]),
@@ -464,9 +466,9 @@ mod tests {
             (r#"{match: '"no" space'}"#, vec![1]),
             (r"match: 'failed\n +ERROR'", vec![2]),
             ("match: 'plain[|]text'", vec![3]),
-            ("exclude: ERROR", vec![0, 3]),
-            ("{match: WARN|ERROR, exclude: filling, where: level < ERROR}", vec![2]),
-            ("{match: plain, exclude: '[|]', also: level >= WARN}", vec![0, 1]),
+            ("exclude: ERROR", vec![0, 3, 4, 5]),
+            ("{match: WARN|ERROR, exclude: filling, where: level < ERROR}", vec![2, 5]),
+            ("{match: plain, exclude: '[|]', also: level >= WARN}", vec![0, 1, 4]),
         ] {
             assert_eq!(kept(settings), rows, "{settings}");
         }

@@ -542,6 +542,24 @@ fn error_filter_shows_failed_calls_of_any_level() {
 }
 
 #[test]
+fn the_stage_filter_keeps_the_errors_that_the_flag_shows() {
+    let log =
+        "CRITICAL out of memory\nINFO idle\nDEBUG Tool 'scan' failed after 3ms: lid is open\nWARN slow\n";
+    let export = mcpp(["logs", "-", "--format=json"]).stdin(log).output().text().to_owned();
+    let dir = test_dir();
+    for (input, extract) in [(log, "{ extract: tools },"), (&export, "")] {
+        let pipeline = format!(
+            "sources: {{ in: {{ stdin: {{}} }} }}\n\
+             stages: [ {{ parse: auto }}, {extract} {{ filter: {{ match: ERROR|WARN }} }} ]\n\
+             sinks: {{ out: {{ console: {{ format: json }} }} }}\n"
+        );
+        let run = mcpp(["run", "--once", &write_file(dir.path(), "a.yaml", pipeline)]);
+        let kept = run.stdin(input.to_owned()).output().assert_code(0).messages();
+        assert_eq!(kept, ["out of memory", "Tool 'scan' failed after 3ms: lid is open", "slow"]);
+    }
+}
+
+#[test]
 #[ignore = "needs docker"]
 fn context_of_an_exit_is_the_end_of_that_containers_log() {
     let engine = services::docker();
