@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::hash::BuildHasher;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use tracing::subscriber::{NoSubscriber, with_default};
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::event::{
-    Batch, Buffer, DynStageState, Event, EventKey, FlushReason, Identity, NO_TIME, Nanos, PartitionId,
+    Batch, Buffer, DynStageState, Event, EventKey, FlushReason, Identity, NO_TIME, Nanos, PartitionId, Row,
     RowFlags, Text,
 };
 use crate::grammar::level_scale::low_digit;
@@ -19,10 +19,10 @@ use crate::input::backlog_limit::{
     Outline, OutlinedRecord, SKIPPED_RECORDS, Trial, TrialEvent, TrialParser, TrialStages,
 };
 use crate::plan::{Plan, PlannedStage};
-use crate::skipping::Word;
-use crate::skipping::block_search::BlockSearch;
+use crate::skipping::Dependence;
 use crate::sorting::SharedSort as _;
-use crate::stages::extract::Extract;
+use crate::stages::extract;
+use crate::stages::parse::ParseState;
 use crate::text::ndjson;
 
 use super::stage_runner::{self, BatchInput};
@@ -31,13 +31,13 @@ use super::stage_runner::{self, BatchInput};
 pub struct TrialPlan {
     stages: Vec<PlannedStage>,
     new_from: Nanos,
-    call_search: OnceLock<Option<BlockSearch>>,
+    dependence: Dependence,
 }
 
 impl TrialPlan {
     /// Trials ignore events with an engine time from `new_from` on, because those follow the backlog.
-    pub fn new(plan: Plan, new_from: Nanos) -> TrialPlan {
-        TrialPlan { stages: plan.stages, new_from, call_search: OnceLock::new() }
+    pub fn new(plan: Plan, new_from: Nanos, dependence: Dependence) -> TrialPlan {
+        TrialPlan { stages: plan.stages, new_from, dependence }
     }
 }
 
@@ -67,27 +67,26 @@ impl TrialParser for TrialPlan {
         add_records(&run.batch, false, &mut outline);
         run.run_quietly(Text::default(), BatchInput::standalone(read_at, FlushReason::EndOfInput))?;
         add_records(&run.batch, true, &mut outline);
+
+        let state = run.states.first_mut()?.as_mut()?.as_any().downcast_ref::<ParseState>()?;
+        outline.layout = state.unwrap.forms_hash();
         Some(outline)
     }
+}
 
-    fn call_search(&self) -> Option<&BlockSearch> {
-        let build = || {
-            let literals = Extract::tools().required_literals()?.texts.into_iter();
-            let words = literals.map(|text| Word {
-                text: text[..text.floor_char_boundary(32)].trim().to_owned(),
-                ignores_case: false,
-            });
-            BlockSearch::new(words.collect())
-        };
-        self.call_search.get_or_init(build).as_ref()
-    }
+/// Whether any earlier line may decide a record's call, or the meaning of the digit that it has for a level.
+fn is_dependent(batch: &Batch, row: &Row) -> bool {
+    let needs_scale = row.flags.has(RowFlags::JSON)
+        && !row.flags.has(RowFlags::EXTRACTED)
+        && low_digit(batch.text.stored(row.raw)).is_some();
+    needs_scale || row.flags.has(RowFlags::CALL_TEXT)
 }
 
 fn add_records(batch: &Batch, is_open: bool, outline: &mut Outline) {
     outline.has_partial_times |= batch.counts.partial_times > 0;
     outline.has_inherited_dates |= batch.counts.inherited_dates > 0;
-    outline.records.extend(batch.alive().map(|at| {
-        let row = &batch.rows[at];
+    let rows = batch.rows.iter().filter(|row| row.alive() && !row.flags.has(RowFlags::EMITTED));
+    outline.records.extend(rows.map(|row| {
         let origin = &batch.origin(row).origin;
         let has_own_format = row.flags.has(RowFlags::PARSED)
             && !row.flags.has(RowFlags::CRASH)
@@ -107,11 +106,7 @@ fn add_records(batch: &Batch, is_open: bool, outline: &mut Outline) {
             // Rich indents the header of a record that has the previous one's time.
             has_header: has_own_format && has_parts && !batch.text.stored(row.raw).starts_with(b" "),
             is_open,
-            is_exported: row.flags.has(RowFlags::EXTRACTED),
-            needs_scale: row.flags.has(RowFlags::JSON)
-                && !row.flags.has(RowFlags::EXTRACTED)
-                && low_digit(batch.text.stored(row.raw)).is_some(),
-            is_derived: batch.is_derived_call(at),
+            is_dependent: is_dependent(batch, row),
         }
     }));
 }
@@ -134,6 +129,8 @@ impl TrialPlan {
             seq: SKIPPED_RECORDS,
             keep,
             last: BTreeMap::new(),
+            last_dependent: None,
+            has_partial_times: false,
         }
     }
 }
@@ -147,6 +144,10 @@ struct TrialRun<'a> {
     seq: u64,
     keep: usize,
     last: BTreeMap<EventKey, TrialEvent>,
+    /// The last dependent record, whether or not it is selected. With the earlier lines, it might be.
+    last_dependent: Option<EventKey>,
+    /// Whether a time takes a part of its date from earlier lines, if those have one.
+    has_partial_times: bool,
 }
 
 impl TrialRun<'_> {
@@ -167,7 +168,24 @@ impl TrialRun<'_> {
         if let Some(reason) = input.flush {
             self.decoder.flush(self.decoder_state.as_mut(), batch, input.read_at, reason);
         }
-        stage_runner::run(&self.plan.stages, &mut self.states, batch, input, None, None);
+
+        // The stages after `extract` may remove rows.
+        let stages = &self.plan.stages;
+        let split = stages
+            .iter()
+            .position(|stage| stage.kind == extract::KIND.name)
+            .map_or(stages.len(), |at| at + 1);
+        stage_runner::run(&stages[..split], &mut self.states[..split], batch, input, None, None);
+        if self.keep == 0 {
+            return;
+        }
+
+        self.has_partial_times |= batch.counts.partial_times > 0;
+        if self.plan.dependence > Dependence::Text {
+            let dependent = batch.rows.iter().filter(|row| is_dependent(batch, row)).map(|row| row.key);
+            self.last_dependent = dependent.max().max(self.last_dependent);
+        }
+        stage_runner::run(&stages[split..], &mut self.states[split..], batch, input, None, None);
         self.keep_last_events();
     }
 
@@ -199,6 +217,11 @@ impl Trial for TrialRun<'_> {
     fn finish(mut self: Box<Self>) -> Option<Vec<TrialEvent>> {
         let input = BatchInput::standalone(self.batch.read_at, FlushReason::EndOfInput);
         self.run_quietly(Text::default(), input)?;
-        Some(self.last.into_values().collect())
+
+        // Too few events have their first one before the trial.
+        let first = self.last.keys().next().filter(|_| self.last.len() == self.keep);
+        let has_dependent =
+            self.last_dependent.is_some_and(|last| first.is_none_or(|first| last.seq >= first.seq));
+        (!has_dependent && !self.has_partial_times).then(|| self.last.into_values().collect())
     }
 }

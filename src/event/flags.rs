@@ -39,6 +39,8 @@ impl RowFlags {
     pub const LEVEL_OF_ENVELOPE: RowFlags = RowFlags(1 << 15);
     /// `parse` has taken the stream from a field of the envelope. Like other fields, it is no part of the id.
     pub const STREAM_OF_ENVELOPE: RowFlags = RowFlags(1 << 16);
+    /// `extract` has recognised text about a call. What it makes of that depends on the earlier records.
+    pub const CALL_TEXT: RowFlags = RowFlags(1 << 17);
 
     /// The raw bits, for serialisation.
     pub fn bits(self) -> u32 {

@@ -15,9 +15,10 @@ use tokio::sync::watch;
 
 use super::DynDecoder;
 use super::block_index::IndexCache;
+use crate::event::time_resolution::DefaultZone;
 use crate::event::{Identity, Nanos};
-use crate::skipping::RecordNeed;
 use crate::skipping::block_search::BlockSearch;
+use crate::skipping::{Dependence, RecordNeed};
 
 /// Size of the first trial at the end of a file, in bytes.
 pub const FIRST_WINDOW: u64 = 1 << 20;
@@ -38,6 +39,10 @@ pub struct BacklogLimit {
     pub need: RecordNeed,
     /// Finds the records in a part of a log.
     pub parser: Box<dyn TrialParser>,
+    /// The zone that it gives to times without one.
+    pub zone: Option<DefaultZone>,
+    /// Whether the run has more than one source.
+    pub has_several_sources: bool,
     /// Only the last events.
     pub tail: Option<TailLimit>,
     /// Size of the first trial in a file, normally [`FIRST_WINDOW`]. Blocks and margins are in proportion to it.
@@ -66,6 +71,8 @@ impl BacklogLimit {
 pub struct TailLimit {
     /// Number of events needed.
     pub events: usize,
+    /// [`Dependence::Log`] if they may include a call that never ended, which can have begun anywhere.
+    pub dependence: Dependence,
     /// Stages that output the events that count.
     pub stages: Box<dyn TrialStages>,
 }
@@ -87,6 +94,10 @@ impl TailLimit {
     where
         F: Future<Output = Option<TailTrial>>,
     {
+        if self.dependence == Dependence::Log {
+            return None;
+        }
+
         let mut lines = (self.events as u64).checked_mul(2)?.max(min_lines);
         let mut previous: Option<TailTrial> = None;
         for _ in 0..MAX_API_TRIALS {
@@ -122,7 +133,7 @@ pub trait Trial: Send {
     /// Processes complete records that start at `offset` in their file and were written by `read_at`.
     fn push(&mut self, bytes: Vec<u8>, offset: u64, read_at: Nanos) -> Option<()>;
 
-    /// Ends the input and returns the last events, in read order.
+    /// Ends the input and returns the last events, in read order; `None` if they may depend on any earlier line.
     fn finish(self: Box<Self>) -> Option<Vec<TrialEvent>>;
 }
 
@@ -135,7 +146,7 @@ pub struct TrialEvent {
     pub time: Nanos,
 }
 
-/// The stage `parse`, outside the lanes.
+/// The stages `parse` and, if the answer uses calls, `extract`, outside the lanes.
 pub trait TrialParser: Send + Sync + std::fmt::Debug {
     /// Parses whole lines that start at `offset` and were written by `read_at`. Returns `None` if the stage panics.
     fn outline(
@@ -145,9 +156,6 @@ pub trait TrialParser: Send + Sync + std::fmt::Debug {
         offset: u64,
         read_at: Nanos,
     ) -> Option<Outline>;
-
-    /// Finds the text that may be about a tool call; `None` if any may be.
-    fn call_search(&self) -> Option<&BlockSearch>;
 }
 
 /// The records of a part of a log.
@@ -159,6 +167,8 @@ pub struct Outline {
     pub has_partial_times: bool,
     /// Whether earlier lines have completed such a time.
     pub has_inherited_dates: bool,
+    /// A hash of the way in which the lines are unwrapped, if they are.
+    pub layout: Option<u64>,
 }
 
 /// The place and the kind of a record.
@@ -178,10 +188,6 @@ pub struct OutlinedRecord {
     pub has_header: bool,
     /// Whether a line after the part could have joined it.
     pub is_open: bool,
-    /// Whether mcpp has exported it, with its call.
-    pub is_exported: bool,
-    /// Whether its level is a digit whose meaning any earlier record may have decided.
-    pub needs_scale: bool,
-    /// Whether it is an exported call, and no line of a log.
-    pub is_derived: bool,
+    /// Whether any earlier line may decide its call or its level.
+    pub is_dependent: bool,
 }

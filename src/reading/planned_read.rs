@@ -114,7 +114,7 @@ impl PlannedRead {
     ) -> Result<ReadOutcome, StartError> {
         let ReadContext { exports, mut question, unreachable_engines, downloads, seek, .. } = self.context;
         let temporary = downloads.iter().map(|download| download.dir().to_owned()).collect();
-        let backlog_limit = seek.into_limit(self.plan.run.lanes, temporary, stop.subscribe());
+        let backlog_limit = seek.into_limit(&self.plan, temporary, stop.subscribe());
         question.is_live = options.extent == Extent::Follow && options.explains_input;
         let fields = question.fields.clone();
         let is_watched = options.explains_input || question.check.is_some() || question.filter.is_some();

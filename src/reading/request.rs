@@ -22,7 +22,7 @@ use crate::output::metric_sink::MetricSink;
 use crate::output::{AnySink, SendError, SummarySink};
 use crate::plan::web::SharedStages;
 use crate::plan::{CheckOptions, Plan, PlannedStage};
-use crate::skipping::{Dependence, Purpose, RecordNeed, SearchTerms};
+use crate::skipping::{Dependence, RecordNeed, SearchTerms};
 use crate::stages::{self, Stage};
 
 /// How long an idle series lasts. A deployment may be idle for a long time, and its counts must not reset.
@@ -150,17 +150,10 @@ impl LogRequest {
         let reads_calls = self.context.question.fields.iter().any(|name| depends_on_calls(name));
         self.declare(|need| {
             need.dependence = match dependence {
-                Dependence::Text if !reads_calls => Dependence::Text,
-                // Any record may be context.
-                Dependence::Text | Dependence::Calls if !need.has_context() => Dependence::Calls,
-                _ => Dependence::Log,
+                Dependence::Text if reads_calls => Dependence::Calls,
+                other => other,
             }
         })
-    }
-
-    /// Declares the use of the records. Without that, they are counted.
-    pub fn serves(self, purpose: Purpose) -> LogRequest {
-        self.declare(|need| need.purpose = purpose)
     }
 
     fn declare(mut self, change: impl FnOnce(&mut RecordNeed)) -> LogRequest {

@@ -7,11 +7,12 @@ use serde_json::{Value, json};
 use crate::config::flag_sources::FlagSources;
 use crate::engine::TrialPlan;
 use crate::event::Nanos;
+use crate::event::time_resolution::DefaultZone;
 use crate::input::Shutdown;
 use crate::input::backlog_limit::{BacklogLimit, FIRST_WINDOW, TailLimit};
 use crate::input::block_index::IndexCache;
 use crate::plan::{CheckOptions, Plan};
-use crate::skipping::RecordNeed;
+use crate::skipping::{Dependence, RecordNeed};
 
 /// The last events that a caller needs of each log.
 pub struct TailSearch {
@@ -21,6 +22,8 @@ pub struct TailSearch {
     pub filter: Option<Value>,
     /// The time from which records are new, and never skipped.
     pub now: Nanos,
+    /// See [`TailLimit::dependence`].
+    pub dependence: Dependence,
 }
 
 /// The facts that let a read skip text.
@@ -52,21 +55,27 @@ impl Seek {
     /// Returns `None` if every record must be read.
     pub(super) fn into_limit(
         self,
-        lanes: Option<usize>,
+        plan: &Plan,
         temporary: Vec<PathBuf>,
         shutdown: Shutdown,
     ) -> Option<BacklogLimit> {
         let Seek { first_window, cache, need, tail, parse } = self;
         let need = need.filter(|need| need.has_period() || !need.terms.is_empty() || tail.is_some())?;
-        let parser = Box::new(trial_plan(
-            &json!({ "input": { "stdin": {} } }),
-            &[json!({ "parse": parse })],
-            Nanos::MAX,
-        )?);
-        let threads = lanes.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, usize::from));
+        let zone = parse["timezone"].as_str().and_then(DefaultZone::parse);
+
+        let mut stages = vec![json!({ "parse": parse })];
+        if need.dependence > Dependence::Text {
+            stages.push(json!({ "extract": "tools" }));
+        }
+        let parser =
+            Box::new(trial_plan(&json!({ "input": { "stdin": {} } }), &stages, Nanos::MAX, need.dependence)?);
+        let threads =
+            plan.run.lanes.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, usize::from));
         Some(BacklogLimit {
             need,
             parser,
+            zone,
+            has_several_sources: plan.sources.len() > 1,
             tail,
             first_window,
             shutdown,
@@ -81,14 +90,20 @@ impl Seek {
 /// The limit for the last events of `sources` that leave `stages`.
 pub(super) fn tail_limit(sources: &Value, stages: &[Value], tail: TailSearch) -> Option<TailLimit> {
     let stages = Vec::from_iter(stages.iter().cloned().chain(tail.filter));
-    Some(TailLimit { events: tail.events, stages: Box::new(trial_plan(sources, &stages, tail.now)?) })
+    let stages = Box::new(trial_plan(sources, &stages, tail.now, tail.dependence)?);
+    Some(TailLimit { events: tail.events, dependence: tail.dependence, stages })
 }
 
 /// Builds `stages` for `sources`. The check of the request reports their errors.
-fn trial_plan(sources: &Value, stages: &[Value], new_from: Nanos) -> Option<TrialPlan> {
+fn trial_plan(
+    sources: &Value,
+    stages: &[Value],
+    new_from: Nanos,
+    dependence: Dependence,
+) -> Option<TrialPlan> {
     let sinks = json!({ "out": { "console": { "format": "json" } } });
     let trial = json!({ "name": "logs", "sources": sources, "stages": stages, "sinks": sinks });
     let mut plan = Plan::from_flags("logs", &trial, FlagSources::default(), &CheckOptions::default()).plan?;
     plan.stages.iter_mut().for_each(|planned| planned.stage.serve_reader());
-    Some(TrialPlan::new(plan, new_from))
+    Some(TrialPlan::new(plan, new_from, dependence))
 }

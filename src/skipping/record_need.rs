@@ -1,4 +1,4 @@
-//! The records that a command needs, and the use that it makes of them.
+//! The records that a command needs, and how much of the log its answer depends on.
 
 use super::SearchTerms;
 use crate::event::Nanos;
@@ -21,18 +21,6 @@ pub struct RecordNeed {
     pub dependence: Dependence,
     /// Whether the user has named the fields of times or servers, which an index does not know.
     pub renames_fields: bool,
-    /// The use of the records.
-    pub purpose: Purpose,
-}
-
-/// The use that a command makes of its records.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Purpose {
-    /// It counts or checks them, so a missed one makes its answer wrong.
-    #[default]
-    Count,
-    /// It shows them to a user who waits.
-    View,
 }
 
 /// The input that decides an answer, least first.
@@ -42,7 +30,7 @@ pub enum Dependence {
     Text,
     /// Also their calls and levels, which may stem from any earlier line.
     Calls,
-    /// Also the calls of other records.
+    /// Also other records: their calls, and whether mcpp understands them.
     #[default]
     Log,
 }

@@ -674,6 +674,9 @@ impl Extract {
                 named = self.recognise(batch, at, &mut walk.scratch);
                 set_error_text(batch, at, &walk.scratch.error_text);
                 let RecognizerScratch { names, seen, .. } = &mut walk.scratch;
+                if !seen.is_empty() {
+                    batch.rows[at].flags.set(RowFlags::CALL_TEXT);
+                }
                 let is_known =
                     |name: Range<usize>| state.knows_tool(&batch.origin(&row).origin, &names[name]);
                 seen.retain(|seen| {
@@ -683,6 +686,8 @@ impl Extract {
                 for seen in seen.iter_mut().filter(|seen| seen.format == CallFormat::Record) {
                     seen.evidence = NameEvidence::Format;
                 }
+            } else {
+                batch.rows[at].flags.set(RowFlags::CALL_TEXT);
             }
             if walk.scratch.seen.is_empty() {
                 move_to(batch, at, named.take());

@@ -21,7 +21,6 @@ use super::read_queue::Stop;
 use super::search::Search;
 use super::state::WebState;
 use crate::event::{Batch, Event, EventId, HOUR, MINUTE, Nanos, unix_now};
-use crate::skipping::Purpose;
 
 const MAX_LINES: usize = 1000;
 
@@ -53,8 +52,6 @@ impl<T> Page<T> {
 }
 
 impl<T: Send + 'static> LineCollector for Page<T> {
-    const PURPOSE: Purpose = Purpose::View;
-
     fn add(&mut self, batch: &Batch, lines: &[(Cursor, usize)]) {
         let PageRequest { pivot, older, newer, ref search, describe } = self.request;
         let (before, after) = lines.split_at(lines.partition_point(|(cursor, _)| *cursor < pivot));

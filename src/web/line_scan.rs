@@ -16,7 +16,7 @@ use crate::event::{Batch, EventId, NO_TIME, Nanos, Row, RowFlags, SECOND, Schema
 use crate::lexer::export_line::parse_id;
 use crate::output::{SendError, SummarySink};
 use crate::sinks::file::parse_sequence;
-use crate::skipping::Purpose;
+use crate::skipping::Dependence;
 use crate::wording::count;
 
 /// Reading starts this much earlier, so that a window does not begin inside a traceback.
@@ -27,9 +27,6 @@ const COUNTED_TIMES: usize = 64;
 
 /// Receives the lines of a read, in no order of batches.
 pub(super) trait LineCollector: Send + 'static {
-    /// The use that it makes of the lines.
-    const PURPOSE: Purpose = Purpose::Count;
-
     /// Takes the rows of a batch, sorted by their cursors.
     fn add(&mut self, batch: &Batch, lines: &[(Cursor, usize)]);
 }
@@ -47,7 +44,7 @@ pub(super) fn scan<C: LineCollector>(
         let shared = Arc::new(Mutex::new(state));
         let sink =
             ScanSink { window: window.clone(), source: history.source.clone(), shared: shared.clone() };
-        Ok((logs.serves(C::PURPOSE).reduce(sink), shared))
+        Ok((logs.depends_on(Dependence::Calls).reduce(sink), shared))
     })?;
 
     let mut state = lock(&shared);

@@ -9,7 +9,7 @@ use super::protocol::OpenFiles;
 use crate::analyze::report::Timestamp;
 use crate::config::{Diags, Settings};
 use crate::event::reducer::{AnyAggregate, Reducer};
-use crate::event::{Batch, MINUTE, NO_TIME, Nanos, RowFlags, Schema, unix_now};
+use crate::event::{Batch, NO_TIME, Nanos, RowFlags, Schema, unix_now};
 use crate::output::{SendError, SummarySink};
 use crate::reading::inputs::Inputs;
 use crate::reading::{Extent, LogRequest, Period, ReadOutcome};
@@ -28,8 +28,6 @@ struct SurveyFacts {
     times: TimeExtent,
     /// Whether a record is no line that mcpp has exported.
     has_foreign: bool,
-    /// Whether such a record is much older than one before it.
-    has_disorder: bool,
 }
 
 /// The sink of the first read.
@@ -48,18 +46,14 @@ impl Reducer for Survey {
     fn absorb(&self, (): &mut (), batch: &Batch) {
         let mut facts = self.facts();
         let horizon = unix_now() + MAX_CLOCK_LEAD;
-        let mut latest = batch.previous_time;
         for row in batch.rows.iter().filter(|row| row.alive() && !row.flags.has(RowFlags::EMITTED)) {
             let is_foreign = !row.flags.has(RowFlags::EXTRACTED);
             facts.records += 1;
             facts.has_foreign |= is_foreign && !row.flags.has(RowFlags::DAMAGED);
 
-            if let Some(time) = [row.engine_time, row.timestamp].into_iter().find(|time| *time != NO_TIME) {
-                if time < horizon {
-                    facts.times.add(time.max(0));
-                }
-                facts.has_disorder |= is_foreign && time < latest.saturating_sub(MINUTE);
-                latest = latest.max(time);
+            let time = [row.engine_time, row.timestamp].into_iter().find(|time| *time != NO_TIME);
+            if let Some(time) = time.filter(|time| *time < horizon) {
+                facts.times.add(time.max(0));
             }
         }
     }
@@ -90,13 +84,12 @@ impl Recording {
     /// Takes the result of a read of `inputs` into `survey`.
     pub(crate) fn new(
         title: String,
-        mut inputs: Inputs,
+        inputs: Inputs,
         period: Period,
         survey: &Survey,
         outcome: &ReadOutcome,
     ) -> Recording {
         let facts = *survey.facts();
-        inputs.lines.reads_everything |= facts.has_disorder;
         Recording { title, inputs, period, facts, losses: outcome.losses(|_| true) }
     }
 
@@ -112,7 +105,7 @@ impl Recording {
     /// The period that is likely to have a page of lines.
     pub(super) fn first_window(&self) -> Nanos {
         match self.times() {
-            Some((first, last)) if self.facts.records > FEW_RECORDS && !self.facts.has_disorder => {
+            Some((first, last)) if self.facts.records > FEW_RECORDS => {
                 (last - first) / (self.facts.records / WINDOW_RECORDS) as Nanos + 1
             }
             _ => Nanos::MAX,

@@ -90,7 +90,7 @@ fn joined_log(hour: usize, place: usize, is_json_file: bool) -> String {
 }
 
 #[test]
-fn no_count_of_a_period_assumes_the_order_of_a_named_file() {
+fn no_command_assumes_the_order_of_a_named_file() {
     let choices = &mut Choices(1);
     for is_json_file in [false, true] {
         let dir = test_dir();
@@ -104,11 +104,23 @@ fn no_count_of_a_period_assumes_the_order_of_a_named_file() {
             let report = run(&["analyze", "--assert", "errors == 0", "--format=json"]).assert_code(4);
             assert_eq!(report.json_document()["levels"]["ERROR"], 20, "{path}");
             run(&["logs", "--fail-on", "level >= ERROR"]).assert_code(4);
+            for filter in ["--level=error", "--filter=bank"] {
+                assert_eq!(logs(&[path, filter]).args(period).output().json().len(), 20, "{path}");
+            }
         }
-
-        assert_eq!(logs(&[&early, "--level=error"]).args(EARLY_PERIOD).output().json().len(), 20);
-        assert_eq!(logs(&[&early, "--filter=bank"]).args(EARLY_PERIOD).output().json().len(), 20);
     }
+}
+
+#[test]
+fn the_tail_of_merged_logs_has_a_joined_log_at_its_latest_time() {
+    let dir = test_dir();
+    let joined =
+        write_file(dir.path(), "a", "2025-03-03T00:00:00Z INFO latest\n".to_owned() + &long_log("a"));
+    let other = write_file(dir.path(), "b", "2025-03-02T00:00:00Z INFO other\n");
+
+    let tail = || logs(&[&joined, &other, "--tail=1"]);
+    assert!(tail().output().messages()[0].starts_with("a-8639 "));
+    assert_eq!(tail().output().json(), tail().args(["--no-seek"]).output().json());
 }
 
 #[test]
@@ -280,6 +292,27 @@ fn start_container(engine: &Engine) -> Container {
     let container = engine.shell(services::unique("seek"), script).start();
     wait_until("the last line", || container.text(["--tail", "1"]).contains("n9000"));
     container
+}
+
+#[test]
+fn a_clock_that_was_set_back_hides_no_record_of_a_container() {
+    let dir = test_dir();
+    let stepped = |hour, place| joined_log(hour, place, true);
+    for (log, period) in [(stepped(2, 7000), EARLY_PERIOD), (stepped(21, 1000), LATE_PERIOD)] {
+        let path = write_file(dir.path(), "ab-json.log", log);
+        let details = json!({
+            "Id": "ab", "Name": "/git", "State": { "Status": "exited" }, "Config": {}, "LogPath": path,
+            "HostConfig": { "LogConfig": { "Type": "json-file" } },
+        });
+        let listed = json!([{ "Id": "ab", "Names": ["/git"], "State": "exited" }]);
+        let engine = MockEngine::with_containers(listed, move |path| {
+            path.starts_with("/containers/ab/json").then(|| Reply::Json(200, details.clone()))
+        });
+
+        let found =
+            logs(&["--host", &engine.host(), "git", "--read=file", "--level=error"]).args(period).output();
+        assert_eq!(found.assert_code(0).json().len(), 20, "{period:?}");
+    }
 }
 
 #[test]

@@ -2,10 +2,11 @@
 
 use serde_json::json;
 
+use crate::event::field::depends_on_calls;
 use crate::input::backlog_limit::TailLimit;
 use crate::reading::inputs::{Input, Inputs};
 use crate::reading::{LogRequest, Period, TailSearch};
-use crate::skipping::{Dependence, Purpose};
+use crate::skipping::Dependence;
 
 use super::{LogFormat, LogsArgs, LogsEnvironment, ToolDetail};
 
@@ -25,16 +26,39 @@ pub(super) fn declare_needs(args: &LogsArgs, env: LogsEnvironment, request: LogR
         .build_filter()
         .filter(|_| args.fail_on.is_none() && !args.shows_event_context())
         .unwrap_or_default();
-    let reads_calls = args.tools != ToolDetail::Off || args.tool.is_some() || filter.reads_levels();
-    let is_exact = reads_calls || args.format == LogFormat::Json || args.to.is_some();
     let (before, after) = args.context_counts();
 
     request
-        .serves(if args.fail_on.is_some() { Purpose::Count } else { Purpose::View })
         .needs_tail(tail_search(args, env))
         .needs_terms(filter.search_terms())
         .needs_context(before, after)
-        .depends_on(if is_exact { Dependence::Calls } else { Dependence::Text })
+        .depends_on(dependence(args))
+}
+
+/// How much of the log decides the output and the exit code.
+fn dependence(args: &LogsArgs) -> Dependence {
+    let selects_by_calls = args.tools != ToolDetail::Off
+        || args.tool.is_some()
+        || args.level.is_some()
+        || args.context_counts() != (0, 0)
+        || args.condition_fields().any(|name| depends_on_calls(&name))
+        || args.build_filter().is_some_and(|filter| filter.reads_levels());
+
+    if args.fail_on.is_some() {
+        Dependence::Log
+    } else if selects_by_calls || args.format != LogFormat::Raw {
+        Dependence::Calls
+    } else {
+        Dependence::Text
+    }
+}
+
+/// Whether the output may have a call that no line reports, such as one that a crash has ended.
+fn shows_derived_calls(args: &LogsArgs, env: LogsEnvironment) -> bool {
+    let may_show_failures = args.filter.is_some()
+        && (args.context_counts() != (0, 0)
+            || args.build_filter().is_none_or(|filter| filter.search_terms().is_empty()));
+    may_show_failures || !args.hides_call_events(env)
 }
 
 /// The last events that are needed of an archive in S3, which is downloaded before the request is made.
@@ -62,7 +86,9 @@ fn tail_search(args: &LogsArgs, env: LogsEnvironment) -> Option<TailSearch> {
     // One more match completes the first one's context, and shows whether the tail omits any.
     let matches = if shown == 0 { 0 } else { shown.checked_add(1)? };
     let events = matches.checked_mul(events_per_match).filter(|events| *events <= MAX_EVENTS)?;
-    Some(TailSearch { events, filter, now: env.now })
+    let dependence =
+        if events > 0 && shows_derived_calls(args, env) { Dependence::Log } else { dependence(args) };
+    Some(TailSearch { events, filter, now: env.now, dependence })
 }
 
 #[cfg(test)]

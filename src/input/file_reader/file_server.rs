@@ -162,6 +162,7 @@ pub(super) fn serve(
     };
     server.start(cx, from_now);
     server.check_mounts(cx);
+    cx.first_logs.set(server.tails.len());
     let saves_empty = !cx.once && (from_now || server.tails.len() <= MAX_EMPTY_POSITIONS);
     let (mut empty, mut parts) = (Vec::new(), Vec::new());
     for (at, slot) in server.tails.iter_mut().enumerate() {

@@ -2,7 +2,7 @@
 //!
 //! * Offsets count the bytes on disk when the files were listed. Later writes are ignored.
 //! * An encoded file can be entered only at its start, or at a gzip member that has an index.
-//! * A method returns `None` at shutdown, and if a file is unreadable or was replaced. The file reader reports errors.
+//! * A method fails at shutdown, and if a file is unreadable or was replaced. The file reader reports errors.
 
 use std::io::{self, BufRead, BufReader, Read};
 use std::ops::Range;
@@ -12,18 +12,16 @@ use super::file_position::FileId;
 use super::text_file::TextFile;
 use crate::event::{Nanos, unix_now};
 use crate::input::Shutdown;
-use crate::input::backlog_limit::Trial;
+use crate::input::backlog_limit::{BacklogLimit, Trial};
 
 /// Bytes read at a time.
 const READ_SIZE: usize = 32 << 10;
-
-/// Bytes passed to a trial at a time.
-const BATCH_SIZE: usize = 512 << 10;
 
 /// The files of one partition, oldest first.
 pub(super) struct JoinedLog {
     files: Vec<JoinedFile>,
     max_len: usize,
+    block_bytes: u64,
     listed_at: Nanos,
     shutdown: Shutdown,
 }
@@ -39,9 +37,15 @@ impl JoinedLog {
     pub(super) fn new(
         listed: impl Iterator<Item = (PathBuf, Option<FileId>)>,
         max_len: usize,
-        shutdown: Shutdown,
+        limit: &BacklogLimit,
     ) -> Option<JoinedLog> {
-        let mut log = JoinedLog { files: Vec::new(), max_len, listed_at: unix_now(), shutdown };
+        let mut log = JoinedLog {
+            files: Vec::new(),
+            max_len,
+            block_bytes: limit.first_window / 4,
+            listed_at: unix_now(),
+            shutdown: limit.shutdown.clone(),
+        };
         for (path, id) in listed {
             let range = log.size()..log.size() + path.metadata().ok()?.len();
             log.files.push(JoinedFile { path, id: id?, range });
@@ -52,6 +56,11 @@ impl JoinedLog {
     /// Total size in bytes.
     pub(super) fn size(&self) -> u64 {
         self.files.last().map_or(0, |file| file.range.end)
+    }
+
+    /// The bytes that are passed on at a time. They hold the sample from which `parse` takes a log's layout.
+    pub(super) fn block_bytes(&self) -> u64 {
+        self.block_bytes
     }
 
     /// Opens the file that contains `offset`. Also returns its index and the offset in its text.
@@ -89,6 +98,29 @@ impl JoinedLog {
         Some(())
     }
 
+    /// Passes all blocks of whole lines to `test`, with their place and time, and returns its first result, if it has
+    /// any. The place of an encoded file's block is the whole file.
+    pub(super) fn find_in_blocks<T>(
+        &self,
+        mut test: impl FnMut(Vec<u8>, Range<u64>, Nanos) -> Option<T>,
+    ) -> io::Result<Option<T>> {
+        let mut found = None;
+        for JoinedFile { range, .. } in self.files.iter().filter(|file| !file.range.is_empty()) {
+            let is_plain = self.open_at(range.start).is_some_and(|(file, ..)| file.is_plain());
+            let whole = self.read_lines(range.start, u64::MAX, |lines, offset, written| {
+                let start = range.start + offset;
+                let place = if is_plain { start..start + lines.len() as u64 } else { range.clone() };
+                found = test(lines, place, written);
+                found.is_none().then_some(())
+            });
+            if found.is_some() {
+                break;
+            }
+            whole.ok_or_else(|| io::Error::other("a file is unreadable"))?;
+        }
+        Ok(found)
+    }
+
     /// Passes the lines of one file that begin within `length` bytes of `start` to `take`, with their offset and time.
     pub(super) fn read_lines(
         &self,
@@ -100,7 +132,7 @@ impl JoinedLog {
         let (end, written) = (offset.saturating_add(length), file.modified().min(self.listed_at));
         let mut reader = self.reader(file, index, offset);
         while offset < end {
-            let size = (end - offset).min(BATCH_SIZE as u64);
+            let size = (end - offset).min(self.block_bytes);
             let mut bytes = Vec::with_capacity(size as usize + READ_SIZE);
             (&mut reader).take(size).read_to_end(&mut bytes).ok()?;
             (&mut reader).take(self.max_len as u64).read_until(b'\n', &mut bytes).ok()?;

@@ -1,7 +1,7 @@
 //! Finds the parts of a log that a read needs, before any of it is decoded.
 //!
 //! 1. [`survey`] finds the *hits* of each file, on all cores: by its index, or by a search of its raw blocks.
-//! 2. [`margins`] extends each hit in ordinary text to whole records and their context.
+//! 2. [`margins`] extends each hit in ordinary text to whole records.
 //! 3. The tail passes these parts through the unchanged pipeline, which selects the records.
 //!
 //! Whatever is unreadable or uncertain here is needed, and the tail reports its errors. Offsets count the text of all
@@ -15,8 +15,7 @@ use std::path::PathBuf;
 
 use crate::input::backlog_limit::BacklogLimit;
 use crate::input::block_index::IndexedBlock;
-use crate::input::decode::DEFAULT_LINE_LIMIT;
-use crate::skipping::{Dependence, RecordNeed, TEXT_DISORDER};
+use crate::skipping::Dependence;
 use crate::sorting::SharedSort as _;
 use crate::telemetry::{Progress, TimeExtent};
 use margins::Margins;
@@ -132,9 +131,8 @@ impl ReadPlanner<'_> {
         copies
     }
 
-    /// The margin that holds any record.
     fn safe_margin(&self) -> u64 {
-        4 * self.limit.first_window * self.format.max_len.div_ceil(4 * DEFAULT_LINE_LIMIT) as u64
+        self.format.safe_margin(self.limit)
     }
 
     /// The exported lines that are needed, with the neighbours that have their context and their inherited times.
@@ -144,12 +142,8 @@ impl ReadPlanner<'_> {
         let whole =
             files.iter().filter(|file| matches!(file.content, Content::Exported) && !file.place.is_empty());
         let mut hits = Vec::from_iter(whole.map(|file| (file.place.clone(), false)));
-        let with_lead =
-            RecordNeed { since: need.since.map(|since| since.saturating_sub(TEXT_DISORDER)), ..need.clone() };
         for (place, IndexedBlock { summary, may_match }) in &blocks {
-            let decides_calls = summary.has_unextracted
-                && need.dependence > Dependence::Text
-                && with_lead.overlaps(summary.times);
+            let decides_calls = summary.has_unextracted && need.dependence > Dependence::Text;
             if summary.has_foreign {
                 hits.push((
                     place.start.saturating_sub(self.safe_margin())..place.end + self.safe_margin(),

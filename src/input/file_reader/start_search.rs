@@ -2,33 +2,36 @@
 //!
 //! * By count: trials start ever further from the end, until two agree on the last events. Ids are compared too, so a
 //!   start among container records of equal time, which would number them differently, is never confirmed.
-//! * By time: a binary search for the ends that a [`TimeSearch`] allows, provided that all sampled times rise.
-//! * If a search is inconclusive, nothing is skipped.
+//! * By time: a [`PeriodSweep`] finds the first and the last block that may have a record of the period.
+//! * If a search is inconclusive, or a needed record may depend on skipped text, nothing is skipped.
 
-use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::date_probes::date_orders;
 use super::joined_log::JoinedLog;
 use super::open_file::SNIFF_BYTES;
+use super::period_sweep::PeriodSweep;
 use super::text_file::TextFile;
 use super::unwritten_zeros;
 use crate::event::{Identity, NO_TIME, Nanos};
 use crate::input::DynDecoder;
-use crate::input::backlog_limit::{BacklogLimit, TailLimit, TrialEvent, WINDOW_GROWTH};
-use crate::input::decode::{Framing, PrefixLayout, has_late_prefix, sniff};
+use crate::input::backlog_limit::{
+    BacklogLimit, Outline, OutlinedRecord, TailLimit, TrialEvent, WINDOW_GROWTH,
+};
+use crate::input::decode::{DEFAULT_LINE_LIMIT, Framing, PrefixLayout, has_late_prefix, sniff};
 use crate::lexer::date_order::DateOrders;
-use crate::skipping::TimeSearch;
+use crate::skipping::{Dependence, RecordNeed};
 use crate::telemetry::{Progress, TimeExtent};
 
-/// Number of evenly spaced intervals whose ends are sampled before a binary search.
-const SAMPLED_INTERVALS: u64 = 32;
+/// The stage `period` gives at least this many records before a log's first time that time.
+const MAX_UNTIMED_HEAD: usize = 100;
 
-/// Bytes per sample.
-const SAMPLE_SIZE: u64 = 16 << 10;
+/// The number of blocks that are tried for a start.
+const START_BLOCKS: u64 = 16;
 
-/// The latest time of each sample, by offset.
-type SampledTimes = BTreeMap<u64, Nanos>;
+/// A sweep parses at most this fraction of a log within the period.
+const MAX_PARSED_SHARE: u64 = 4;
 
 /// The form of a log's lines, as a read from its start detects it.
 #[derive(Clone, Copy)]
@@ -50,6 +53,18 @@ impl LogFormat {
     pub fn decoder(self) -> Arc<dyn DynDecoder> {
         self.framing.sampling_decoder(self.max_len, || self.date_orders)
     }
+
+    /// The margin that holds any record.
+    pub fn safe_margin(self, limit: &BacklogLimit) -> u64 {
+        4 * limit.first_window * self.max_len.div_ceil(4 * DEFAULT_LINE_LIMIT) as u64
+    }
+}
+
+/// The part of a log that has a period's records. An end without a value is that of the log.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Stretch {
+    pub start: Option<u64>,
+    pub end: Option<u64>,
 }
 
 /// A search in one log. Its results are offsets in that.
@@ -58,21 +73,45 @@ pub(super) struct StartSearch<'a> {
     pub limit: &'a BacklogLimit,
     pub format: LogFormat,
     pub identity: Identity,
+    /// Whether the decoder drops the lines before the period, so that no record depends on those.
+    pub drops_earlier_lines: bool,
+    /// Whether the records are merged with those of other logs.
+    pub is_merged: bool,
+    /// Whether mcpp has exported the records, with their calls.
+    pub is_export: bool,
     pub progress: &'a Progress,
 }
 
 impl StartSearch<'_> {
-    /// Whether the file at `start` suggests the same order of day and month as the oldest file.
-    fn reads_dates_alike(&self, start: u64) -> bool {
-        self.format.framing.has_engine_time()
-            || self
-                .log
-                .open_at(start)
-                .is_some_and(|(mut file, ..)| date_orders(Some(&mut file)) == self.format.date_orders)
+    /// Parses the block that starts at a line of the log. Positions are offsets in that block.
+    fn sample(&self, start: u64) -> Option<Outline> {
+        let mut outline = None;
+        self.log.read_lines(start, self.log.block_bytes(), |lines, _, written| {
+            outline = self.limit.parser.outline(self.format.decoder(), lines, 0, written);
+            Some(())
+        })?;
+        outline
+    }
+
+    /// More text than any record has.
+    fn margin(&self) -> u64 {
+        self.format.safe_margin(self.limit)
+    }
+
+    /// Whether a read from `start` unwraps the lines, and orders day and month, as one from the log's start does.
+    fn reads_alike(&self, start: u64) -> bool {
+        let has_same_dates = |mut file: TextFile| date_orders(Some(&mut file)) == self.format.date_orders;
+        self.sample(0).zip(self.sample(start)).is_some_and(|(head, later)| head.layout == later.layout)
+            && (self.format.framing.has_engine_time()
+                || self.log.open_at(start).is_some_and(|(file, ..)| has_same_dates(file)))
     }
 
     /// The start of the last events, if it is within `max_window` of the end.
     pub fn by_count(&self, tail: &TailLimit, max_window: u64) -> Option<u64> {
+        if tail.dependence == Dependence::Log && !self.is_export {
+            return None;
+        }
+
         let size = self.log.size();
         let (mut window, mut previous) = (self.limit.first_window, None::<Vec<TrialEvent>>);
         let mut previous_start = size;
@@ -84,7 +123,9 @@ impl StartSearch<'_> {
                 self.log.read_to_end(start, trial.as_mut())?;
                 let found = trial.finish()?;
                 if tail.is_confirmed(previous.as_deref(), &found) {
-                    return self.reads_dates_alike(start).then_some(start);
+                    let is_exact = self.reads_alike(start)
+                        && found.first().is_none_or(|first| self.keeps_its_place(first, start));
+                    return is_exact.then_some(start);
                 }
                 (previous_start, previous) = (start, (found.len() == tail.events).then_some(found));
             }
@@ -93,76 +134,151 @@ impl StartSearch<'_> {
         None
     }
 
-    /// The start and the end of the period's records, as far as they are found.
-    pub fn by_time(&self, search: TimeSearch) -> (Option<u64>, Option<u64>) {
-        // The stages get as much text to build their state from as after a search by count.
-        let margin = WINDOW_GROWTH * self.limit.first_window;
-        if self.log.size() < 2 * margin {
-            return (None, None);
+    /// Whether the times before `start` move a tail's first event neither out of the period nor within a merge, which
+    /// places each record at the latest time that its log has had so far.
+    fn keeps_its_place(&self, first: &TrialEvent, start: u64) -> bool {
+        if first.time == NO_TIME && self.limit.need.has_period() {
+            return false;
+        }
+        if !self.is_merged {
+            return true;
         }
 
-        let mut times = SampledTimes::new();
-        let last = self.log.size().saturating_sub(SAMPLE_SIZE);
-        let start = search.starts_before.and_then(|time| {
-            let early = self.farthest(0, last, |latest| latest < time, &mut times)?;
-            Some(self.sample(early.checked_sub(margin)?, &mut times)?.0)
-                .filter(|start| *start > 0 && self.reads_dates_alike(*start))
+        let later = RecordNeed { since: Some(first.time.saturating_add(1)), ..RecordNeed::default() };
+        let Some(head) = self.sample(0) else { return false };
+        let mut sweep = PeriodSweep::new(self, &later, head.layout);
+        let is_reached = self.log.find_in_blocks(|lines, place, written| {
+            if place.start >= start {
+                return Some(true);
+            }
+            let is_earlier = sweep.add(lines, written).is_some_and(|block| !block.has_period);
+            (!is_earlier).then_some(false)
         });
-        let end = search.ends_after.and_then(|time| {
-            let late = self.farthest(last, 0, |latest| latest > time, &mut times)?;
-            Some(late + SAMPLE_SIZE + margin).filter(|end| *end < last)
-        });
-        if start.is_none() && end.is_none() {
-            return (None, None);
-        }
-
-        for interval in 0..=SAMPLED_INTERVALS {
-            self.sample(last / SAMPLED_INTERVALS * interval, &mut times);
-        }
-        if times.values().is_sorted() { (start, end) } else { (None, None) }
+        matches!(is_reached, Ok(Some(true)))
     }
 
-    /// The offset nearest to `other` whose sample passes a test, unless that at `passing` fails it.
-    fn farthest(
-        &self,
-        mut passing: u64,
-        mut other: u64,
-        test: impl Fn(Nanos) -> bool,
-        times: &mut SampledTimes,
-    ) -> Option<u64> {
-        if self.sample(passing, times).is_some_and(|(_, latest)| !test(latest)) {
+    /// The stretch that has the period's records. It has an end only if the read has one.
+    pub fn by_time(&self, read_ends: bool) -> Option<Stretch> {
+        let need = &self.limit.need;
+        let size = self.log.size();
+        if !need.has_period() || size < 2 * self.margin() {
             return None;
         }
-        while passing.abs_diff(other) > SAMPLE_SIZE {
-            let middle = passing.midpoint(other);
-            match self.sample(middle, times) {
-                Some((_, latest)) if test(latest) => passing = middle,
-                _ => other = middle,
-            }
+
+        let reads_calls = need.dependence > Dependence::Text;
+        let needs_past = reads_calls && !self.drops_earlier_lines;
+        if needs_past && (need.dependence == Dependence::Log || self.ends_with_dependent()?) {
+            return None;
         }
-        Some(passing)
+        // Records that are long before the first time belong to every period.
+        let head = self.sample(0)?;
+        if head.records.iter().take(MAX_UNTIMED_HEAD).all(|record| record.time == NO_TIME) {
+            return None;
+        }
+
+        let mut may_end = read_ends && need.until.is_some() && need.dependence < Dependence::Log;
+        let mut sweep = PeriodSweep::new(self, need, head.layout);
+        let mut extremes = ExtremeBlocks::default();
+        let mut found: Option<Range<u64>> = None;
+        let mut first_decoded = size;
+        let mut parsed = 0;
+        let verdict = self.log.find_in_blocks(|lines, place, written| {
+            let length = lines.len() as u64;
+            let Some(block) = sweep.add(lines, written) else { return Some(SweepEnd::NeedsAll) };
+            extremes.add(block.times, place.start);
+            if block.times.0.is_some_and(|(_, last)| Some(last) >= need.since) {
+                first_decoded = first_decoded.min(place.start);
+            }
+            if block.has_period {
+                found.get_or_insert(place.clone()).end = place.end;
+                parsed += length;
+            }
+
+            // Parsing a large share twice would cost more than skipping the rest can save.
+            if block.has_dependent && reads_calls || parsed > size / MAX_PARSED_SHARE {
+                if needs_past {
+                    return Some(SweepEnd::NeedsAll);
+                }
+                may_end = false;
+            }
+            let first = found.as_ref().filter(|_| !may_end)?.start;
+            if needs_past {
+                return (first < size / 2).then_some(SweepEnd::NeedsAll);
+            }
+            Some(SweepEnd::NeedsRest)
+        });
+        if verdict.ok()? == Some(SweepEnd::NeedsAll) {
+            return None;
+        }
+
+        let Some(found) = found else {
+            self.report_times(&extremes);
+            return Some(Stretch { start: self.start_before(size), end: None });
+        };
+        // Before a clock was set back, lines after the period's end may have begun its calls.
+        let start = if reads_calls && !needs_past { found.start.min(first_decoded) } else { found.start };
+        let end = found.end + self.margin();
+        Some(Stretch { start: self.start_before(start), end: (may_end && end < size).then_some(end) })
     }
 
-    /// Returns the offset of a sample's first dated record, and its latest time, which is also added to `times`. A start
-    /// at an undated record would let that record pass any time filter.
-    fn sample(&self, offset: u64, times: &mut SampledTimes) -> Option<(u64, Nanos)> {
-        let start = self.log.line_start(offset)?;
-        let mut records = Vec::new();
-        self.log.read_lines(start, SAMPLE_SIZE, |lines, offset, written| {
-            let outline = self.limit.parser.outline(self.format.decoder(), lines, offset, written)?;
-            records.extend(outline.records.into_iter().filter(|record| record.time != NO_TIME));
-            Some(())
-        })?;
+    /// Whether the last block has a dependent record. Most periods include it, so a sweep would be in vain.
+    fn ends_with_dependent(&self) -> Option<bool> {
+        let last = self.sample(self.log.line_start(self.log.size().saturating_sub(self.log.block_bytes()))?);
+        Some(last.is_some_and(|outline| outline.records.iter().any(|record| record.is_dependent)))
+    }
 
-        // The stage `period` never sees the skipped ends of the log.
-        let mut extent = TimeExtent::default();
-        records.iter().for_each(|record| extent.add(record.time));
-        self.progress.record_period(0, extent);
+    /// The start of a record with a time that is at least a margin before `offset`.
+    fn start_before(&self, offset: u64) -> Option<u64> {
+        let latest = offset.checked_sub(self.margin())?;
+        let mut blocks =
+            (0..START_BLOCKS).map_while(|count| latest.checked_sub(count * self.log.block_bytes()));
+        let start = blocks.find_map(|block| self.timed_record(block))?;
+        (start > 0 && (self.drops_earlier_lines || self.reads_alike(start))).then_some(start)
+    }
 
-        let (_, latest) = extent.0?;
-        times.insert(start, latest);
-        let first = records.iter().map(|record| record.position).min()?;
-        let (file, _, within) = self.log.open_at(start)?;
-        Some((if file.is_plain() { start - within + first } else { start }, latest))
+    /// The start of the first record with a time in the block at `offset`. The lines of a cut record would lack theirs.
+    fn timed_record(&self, offset: u64) -> Option<u64> {
+        let block = self.log.line_start(offset)?;
+        let is_start = |record: &&OutlinedRecord| {
+            record.engine_time != NO_TIME || record.has_header && record.time != NO_TIME
+        };
+        let within =
+            self.sample(block)?.records.iter().filter(is_start).map(|record| record.position).min()?;
+
+        let (file, ..) = self.log.open_at(block)?;
+        (file.is_plain() || within == 0).then_some(block + within)
+    }
+
+    /// Reports the earliest and the latest time of the log, which the stage `period` does not get to see.
+    fn report_times(&self, extremes: &ExtremeBlocks) {
+        let mut times = TimeExtent::default();
+        for (_, start) in extremes.earliest.into_iter().chain(extremes.latest) {
+            let records = self.sample(start).map(|outline| outline.records).unwrap_or_default();
+            records.iter().filter(|record| record.time != NO_TIME).for_each(|record| times.add(record.time));
+        }
+        self.progress.record_period(0, times);
+    }
+}
+
+/// Why a sweep has stopped before the end of its log.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SweepEnd {
+    NeedsAll,
+    /// All text from the period's first record on is needed.
+    NeedsRest,
+}
+
+/// The earliest and the latest time of a sweep, each with the offset of its block.
+#[derive(Default)]
+struct ExtremeBlocks {
+    earliest: Option<(Nanos, u64)>,
+    latest: Option<(Nanos, u64)>,
+}
+
+impl ExtremeBlocks {
+    fn add(&mut self, times: TimeExtent, start: u64) {
+        let Some((first, last)) = times.0 else { return };
+        self.earliest = Some(self.earliest.unwrap_or((first, start)).min((first, start)));
+        self.latest = self.latest.max(Some((last, start)));
     }
 }

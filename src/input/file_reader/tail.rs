@@ -101,6 +101,8 @@ pub(super) struct TailContext<'a> {
     machine: String,
     pub(super) owners: FileOwners,
     pub(super) known_paths: KnownPaths,
+    /// The number of logs that the source has found at its start.
+    pub(super) first_logs: std::cell::Cell<usize>,
     /// The thread's own lane, if its tails read the parts of an export.
     part_lane: Option<Arc<dyn InlineLane>>,
 }
@@ -124,6 +126,7 @@ impl<'a> TailContext<'a> {
             machine: machine_id(),
             owners,
             known_paths,
+            first_logs: Default::default(),
             part_lane: None,
         }
     }

@@ -89,6 +89,13 @@ impl UnwrapState {
         UnwrapState(saved.into_iter().take(MAX_DECISIONS + 1).map(restore).collect())
     }
 
+    /// A hash of the decided forms; `None` for an ordinary log.
+    pub fn forms_hash(&self) -> Option<u64> {
+        let forms = Vec::from_iter(self.0.iter().filter_map(|decision| decision.form.as_deref()));
+        (!forms.is_empty())
+            .then(|| xxhash_rust::xxh3::xxh3_64(serde_json::json!(forms).to_string().as_bytes()))
+    }
+
     /// The index of the decision for a hash. It is added if there are fewer than `limit`.
     fn index_of(&mut self, origin: u64, limit: usize) -> Option<u16> {
         if let Some(index) = self.0.iter().position(|decision| decision.origin == origin) {

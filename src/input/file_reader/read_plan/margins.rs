@@ -1,7 +1,7 @@
 //! Extends the hits in ordinary text, so that their records are those of a full read.
 //!
 //! * A margin is *safe* if it is longer than any record. A trial of `parse` may show that a shorter one is enough.
-//! * Context and inherited times have no such bound. Unless a trial finds them, the log is read to its start or end.
+//! * An inherited time has no such bound. Unless a trial finds it, the log is read from its start.
 //! * A record whose date, level or call may depend on any earlier line needs all of them.
 //! * The log's first lines are always needed, because they decide its layout.
 
@@ -164,7 +164,8 @@ impl<'a> Margins<'a> {
             let has_lead = excerpt.place.start == self.log.start
                 || excerpt.place.start <= hit.start && self.has_lead(&excerpt, &touched);
             let has_trail = excerpt.place.end == self.log.end
-                || excerpt.place.end >= hit.end && self.has_trail(&excerpt, &touched);
+                || excerpt.place.end >= hit.end
+                    && touched.last().is_some_and(|last| !excerpt.outline.records[*last].is_open);
             if has_lead && has_trail {
                 let needs_past = self.has_relative_dates(&excerpt.outline)
                     || self.has_dependent_record(&excerpt, &touched);
@@ -174,7 +175,7 @@ impl<'a> Margins<'a> {
         None
     }
 
-    /// Whether the touched records start as in a full read, and have their times and their context before them.
+    /// Whether the touched records start as in a full read, and have their times before them.
     fn has_lead(&self, excerpt: &Excerpt, touched: &[usize]) -> bool {
         let records = &excerpt.outline.records[..];
         let Some(&first) = touched.first() else { return false };
@@ -186,8 +187,6 @@ impl<'a> Margins<'a> {
         // From a writer's first certain start on, its lines are joined as in a full read.
         let mut seen = Vec::new();
         let mut settled = Vec::new();
-        let context = self.nth_in_period((0..first).rev(), records, self.planner.limit.need.before, touched);
-        let Some(start) = context.map(|at| at.unwrap_or(first)) else { return false };
         for (at, record) in records.iter().enumerate().filter(|(at, _)| Some(at) <= touched.last()) {
             if settled.contains(&record.writer) {
                 continue;
@@ -198,49 +197,13 @@ impl<'a> Margins<'a> {
             });
             if record.has_header || follows_pause {
                 settled.push(record.writer);
-            } else if at >= start
-                && (self.planner.limit.need.has_context() || touched.binary_search(&at).is_ok())
-            {
+            } else if touched.binary_search(&at).is_ok() {
                 return false;
             }
             seen.push(record);
         }
 
-        // A quiet stream's record becomes context when it times out.
-        let has_quiet_streams =
-            !self.planner.limit.need.has_context() || begun.is_none() || is_late(&records[start]);
-        has_quiet_streams
-            && (!self.inherits_times || records[..=start].iter().any(|record| record.time != NO_TIME))
-    }
-
-    /// Whether the touched records and their context end within the excerpt.
-    fn has_trail(&self, excerpt: &Excerpt, touched: &[usize]) -> bool {
-        let records = &excerpt.outline.records[..];
-        let Some(&last) = touched.last() else { return false };
-        let context =
-            self.nth_in_period(last + 1..records.len(), records, self.planner.limit.need.after, touched);
-        context.is_some_and(|at| !records[at.unwrap_or(last)].is_open)
-    }
-
-    /// The farthest of `count` records of context, in the given order. The inner `None` means that none is needed.
-    fn nth_in_period(
-        &self,
-        order: impl Iterator<Item = usize>,
-        records: &[OutlinedRecord],
-        count: usize,
-        touched: &[usize],
-    ) -> Option<Option<usize>> {
-        let may_match =
-            |at: &usize| records[*at].time == NO_TIME || self.planner.limit.need.contains(records[*at].time);
-        if count == 0 || !touched.iter().any(may_match) {
-            return Some(None);
-        }
-        order.filter(|at| self.is_context(&records[*at])).nth(count - 1).map(Some)
-    }
-
-    fn is_context(&self, record: &OutlinedRecord) -> bool {
-        let need = &self.planner.limit.need;
-        !record.is_derived && (!need.has_period() || record.time != NO_TIME && need.contains(record.time))
+        !self.inherits_times || records[..=first].iter().any(|record| record.time != NO_TIME)
     }
 
     /// Whether records take their dates from earlier ones, or would if the skipped lines had any.
@@ -266,10 +229,7 @@ impl<'a> Margins<'a> {
             };
             let text = &rest[..length.unwrap_or(rest.len())];
             let parts = self.planner.format.framing.line_parts();
-            !record.is_exported
-                && limit.search().is_none_or(|words| words.may_match(text, parts))
-                && (record.needs_scale
-                    || limit.parser.call_search().is_none_or(|calls| calls.may_match(text, parts)))
+            record.is_dependent && limit.search().is_none_or(|words| words.may_match(text, parts))
         };
         limit.need.dependence > Dependence::Text && touched.iter().any(is_dependent)
     }
@@ -279,27 +239,21 @@ impl<'a> Margins<'a> {
         let margin = self.planner.safe_margin();
         let probe = margin / 32;
         let start = hit.start.saturating_sub(margin);
-        let end = hit.end + margin;
 
         let needs_time = need.has_period() && !self.planner.format.framing.has_engine_time();
         let lead = start + margin / 2;
         let has_lead = start > 0
             && need.dependence == Dependence::Text
-            && self.has_records(lead..lead + probe, need.before, needs_time);
-        let trail = end - margin / 2;
-        let has_trail = self.has_records(trail..trail + probe, need.after, false);
-        (if has_lead { start } else { 0 })..if has_trail { end } else { u64::MAX }
+            && (!needs_time || self.has_time(lead..lead + probe));
+        (if has_lead { start } else { 0 })..hit.end + margin
     }
 
-    /// Whether a range has this many records of context, and a time if that is asked for.
-    fn has_records(&mut self, range: Range<u64>, count: usize, needs_time: bool) -> bool {
-        count == 0 && !needs_time
-            || self.excerpt(range.start, range).is_some_and(|Excerpt { outline, .. }| {
-                let records = outline.records.iter().filter(|record| record.has_header);
-                records.clone().filter(|record| self.is_context(record)).count() >= count
-                    && (!needs_time || records.clone().any(|record| record.time != NO_TIME))
-                    && !self.has_relative_dates(&outline)
-            })
+    /// Whether a range has a record with a time of its own.
+    fn has_time(&mut self, range: Range<u64>) -> bool {
+        self.excerpt(range.start, range).is_some_and(|Excerpt { outline, .. }| {
+            outline.records.iter().any(|record| record.has_header && record.time != NO_TIME)
+                && !self.has_relative_dates(&outline)
+        })
     }
 }
 

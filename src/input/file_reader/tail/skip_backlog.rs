@@ -5,13 +5,12 @@ use super::super::joined_log::JoinedLog;
 use super::super::read_plan::{FilePlan, LogFile, ReadPlanner, is_export};
 use super::super::resume::{PendingFile, StartAt};
 use super::super::rotated_files::is_compressed;
-use super::super::start_search::{LogFormat, StartSearch};
+use super::super::start_search::{LogFormat, StartSearch, Stretch};
 use super::super::unwritten_zeros;
 use super::{PartitionState, Tail, TailContext};
 use crate::event::Identity;
 use crate::input::backlog_limit::SKIPPED_RECORDS;
 use crate::input::decode::{Framing, PrefixLayout, PrefixNaming};
-use crate::skipping::{LogOrder, TimeSearch};
 
 /// Trials over this fraction of a log cost about as much as a search of all of it.
 const SEARCH_SPEEDUP: u64 = 64;
@@ -23,40 +22,53 @@ impl Tail {
         let limit =
             cx.sender.backlog_limit().filter(|_| self.position.is_none() && self.state.open().is_none())?;
         let listed = self.files.iter().map(|file| (file.path.clone(), file.id.filter(|_| is_unread(file))));
-        let log = JoinedLog::new(listed, cx.max_len, limit.shutdown.clone())?;
+        let log = JoinedLog::new(listed, cx.max_len, &limit)?;
         if log.size() < limit.first_window && !self.files.iter().any(|file| is_compressed(&file.path)) {
             return None;
         }
 
         let (mut first, ..) = log.open_at(0)?;
         let format = LogFormat::detect(&mut first, cx.max_len)?;
-        let is_container = self.target.container.is_some() && format.framing.has_engine_time();
-        let identity = if is_container { Identity::Container } else { Identity::File };
-        let search =
-            StartSearch { log: &log, limit: &limit, format, identity, progress: cx.sender.progress() };
-        let order = match format.framing {
-            _ if is_container => LogOrder::Engine,
-            Framing::Docker | Framing::Cri => LogOrder::CopyOfEngine,
-            // An archive is not in time order, so its index decides.
-            Framing::Lines(_) if cx.once && is_export(&mut first) => LogOrder::Mixed,
-            Framing::Lines(PrefixLayout { naming: PrefixNaming::None, .. }) => LogOrder::Text,
-            // Tools that prefix names print one container's backlog after another's.
-            Framing::Lines(_) => LogOrder::Mixed,
+        let naming = match format.framing {
+            Framing::Lines(PrefixLayout { naming, .. }) => naming,
+            Framing::Docker | Framing::Cri => PrefixNaming::None,
         };
-        let (start, end) = search.by_time(TimeSearch::decide(&limit.need, order));
-
-        // Beyond half of the text, a single read of everything is cheaper than trials.
-        let rest = log.size() - start.unwrap_or(0);
-        let by_count =
-            |fraction| search.by_count(limit.tail.as_ref().filter(|_| end.is_none())?, rest / fraction);
         // A client's log names a server once for many lines.
-        let is_of_client =
-            matches!(format.framing, Framing::Lines(PrefixLayout { naming: PrefixNaming::Client(_), .. }));
-        if !cx.once || is_of_client || !limit.need.has_period() && limit.need.terms.is_empty() {
-            return self.start_at(by_count(2).or(start)?, &search, cx);
+        if matches!(naming, PrefixNaming::Client(_)) {
+            return None;
         }
-        if let Some(start) = by_count(SEARCH_SPEEDUP) {
+
+        let container = self.target.container.as_ref().filter(|_| format.framing.has_engine_time());
+        let search = StartSearch {
+            log: &log,
+            limit: &limit,
+            format,
+            identity: if container.is_some() { Identity::Container } else { Identity::File },
+            drops_earlier_lines: container.is_some_and(|log| log.since >= limit.need.since),
+            is_merged: limit.has_several_sources
+                || self.target.container.is_some()
+                || cx.first_logs.get() > 1,
+            is_export: is_export(&mut first),
+            progress: cx.sender.progress(),
+        };
+        // The first lines of each named server decide the layout of its records, and may be anywhere.
+        let may_cut = naming == PrefixNaming::None;
+        let by_count = |max_window| search.by_count(limit.tail.as_ref().filter(|_| may_cut)?, max_window);
+        let is_searched = limit.need.has_period() || cx.once && !limit.need.terms.is_empty();
+        // Beyond half of the text, a single read of everything is cheaper than trials.
+        if !is_searched {
+            return self.start_at(by_count(log.size() / 2)?, &search, cx);
+        }
+        if let Some(start) = by_count(log.size() / SEARCH_SPEEDUP) {
             return self.start_at(start, &search, cx);
+        }
+
+        let has_index = cx.once && search.is_export;
+        let stretch = if may_cut && !has_index { search.by_time(cx.once) } else { None };
+        let Stretch { start, end } = stretch.unwrap_or_default();
+        let rest = log.size() - start.unwrap_or(0);
+        if !cx.once {
+            return self.start_at(by_count(rest / 2).or(start)?, &search, cx);
         }
 
         let files = self.files_within(&log, start, end)?;
@@ -65,7 +77,10 @@ impl Tail {
         let plans =
             ReadPlanner { files: &files, format, limit: &limit, is_temporary, progress: search.progress }
                 .plan();
-        if let Some(start) = (needed_bytes(&files, &plans) > rest / 4).then(|| by_count(2)).flatten() {
+        if end.is_none()
+            && needed_bytes(&files, &plans) > rest / 4
+            && let Some(start) = by_count(rest / 2)
+        {
             return self.start_at(start, &search, cx);
         }
 

@@ -4,15 +4,15 @@ use super::*;
 use crate::input::block_index::members;
 
 /// A seeded source of choices.
-struct Dice(u64);
+pub(super) struct Dice(pub u64);
 
 impl Dice {
-    fn below(&mut self, limit: usize) -> usize {
+    pub fn below(&mut self, limit: usize) -> usize {
         self.0 += 1;
         xxhash_rust::xxh3::xxh3_64(&self.0.to_le_bytes()) as usize % limit
     }
 
-    fn pick<T: Clone>(&mut self, options: &[T]) -> T {
+    pub fn pick<T: Clone>(&mut self, options: &[T]) -> T {
         options[self.below(options.len())].clone()
     }
 }
@@ -117,7 +117,7 @@ fn random_args(events: &[Value], dice: &mut Dice) -> LogsArgs {
     let piece = dice.pick(&[&piece, &piece, "zeppelin"]);
 
     let mut args = LogsArgs {
-        format: dice.pick(&[LogFormat::Raw, LogFormat::Raw, LogFormat::Json]),
+        format: dice.pick(&[LogFormat::Raw, LogFormat::Text, LogFormat::Json]),
         ..LogsArgs::default()
     };
     match dice.below(5) {
@@ -134,7 +134,7 @@ fn random_args(events: &[Value], dice: &mut Dice) -> LogsArgs {
     args
 }
 
-fn events_of(recording: &Recording) -> Vec<Value> {
+pub(super) fn events_of(recording: &Recording) -> Vec<Value> {
     recording.events.values().flatten().map(|json| serde_json::from_str(json).unwrap()).collect()
 }
 
@@ -162,7 +162,6 @@ fn compare(seeds: std::ops::Range<u64>, is_archive: bool) -> usize {
         let mut export = LogsArgs { format: LogFormat::Json, ..LogsArgs::default() };
         export.input.lines.name = Some("shop".into());
         let all = read(dir_with(text.clone()).path(), &export, None);
-        let is_in_order = is_archive || !text.starts_with("2023-11-14 ");
         if is_archive {
             text = all.events.values().flatten().cloned().collect();
         }
@@ -172,22 +171,13 @@ fn compare(seeds: std::ops::Range<u64>, is_archive: bool) -> usize {
         let cache = tempfile::tempdir().unwrap();
         for _ in 0..SEARCHES {
             let args = random_args(&events, dice);
-            // The samples' own times do not rise, which a binary search would need.
-            let window = if is_in_order { dice.pick(&[16 << 10, 64 << 10, 200_000]) } else { 200_000 };
+            let window = dice.pick(&[16 << 10, 64 << 10, 200_000]);
             let full = read(dir.path(), &args, None);
             let limited = read_with_cache(dir.path(), &args, Some(window), Some(cache.path()));
             damage_cache(cache.path(), &mut Dice(dice.0));
 
-            // In text, a derived call may depend on skipped lines, and so may its place in the context.
-            let is_exact = is_archive || args.format == LogFormat::Json;
-            let has_derived_call = |one| events_of(one).iter().any(|event| event["message"] == "");
-            if !is_exact
-                && !args.context.is_empty()
-                && (has_derived_call(&full) || has_derived_call(&limited))
-            {
-                continue;
-            }
-
+            // The format `raw` shows only the text.
+            let is_exact = is_archive || args.format != LogFormat::Raw;
             let shown = |event: Value| match is_exact {
                 true => event,
                 false => json!([event["id"], event["message"]]),
