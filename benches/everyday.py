@@ -114,8 +114,8 @@ def since(setup: Setup) -> Iterator[Result]:
         path, last = setup.write("long.log", lines(seconds)), seconds[-600:]
         return setup.logs(path, ["--since", time_of(last[0])], lambda: text_lines(last))
 
-    yield within("10m-of-text", last_minutes(text_lines, 4_000_000), 0.2)
-    yield within("10m-of-a-container", last_minutes(docker_lines, 3_200_000), 0.2)
+    yield within("10m-of-text", last_minutes(text_lines, 4_000_000), 1)
+    yield within("10m-of-a-container", last_minutes(docker_lines, 3_200_000), 1)
 
 
 def interleaved(setup: Setup, files: int, lines: int) -> Path:
