@@ -25,6 +25,7 @@ mod single_record;
 mod sink_worker;
 mod stage_runner;
 mod state_dir;
+mod state_owner;
 mod stop_schedule;
 pub mod tap;
 mod threads;
@@ -55,7 +56,8 @@ use crate::telemetry::{BranchCounters, Progress};
 pub use leftovers::Leftover;
 pub use run::run;
 pub use single_record::RecordFilter;
-pub use state_dir::{claim_pipeline_dir, has_checkpoint, pipeline_dir};
+pub use state_dir::{claim_pipeline_dirs, has_checkpoint, pipeline_dir};
+pub use state_owner::{state_name, states_of_file};
 pub use stop_schedule::StopSignal;
 pub use trial::TrialPlan;
 
@@ -158,6 +160,19 @@ pub enum StartError {
     /// The data directory cannot be used.
     #[error("data directory")]
     Store(#[from] DataDirError),
+    /// The state that a file names belongs to a pipeline with other sources.
+    #[error(
+        "the state `{name}` belongs to {owner}, which has other sources; choose another `name:`, or remove {} to take it over",
+        record.display()
+    )]
+    NameTaken {
+        /// The file's `name:`.
+        name: String,
+        /// The file that has used it.
+        owner: String,
+        /// Where that is recorded.
+        record: PathBuf,
+    },
     /// A sink cannot be opened.
     #[error("sink {name}")]
     Sink {

@@ -151,9 +151,19 @@ pub trait Source: Any + Send {
         false
     }
 
+    /// Whether it reads a queue that keeps its records until they are delivered, as a spool would.
+    fn is_durable_queue(&self) -> bool {
+        false
+    }
+
     /// Whether its events have fields that are not in their lines, so that no search of the lines can rule one out.
     fn has_envelopes(&self) -> bool {
         false
+    }
+
+    /// The paths and patterns of the files that it reads.
+    fn patterns(&self) -> &[String] {
+        &[]
     }
 
     /// The configured path or pattern that matches `path`, whether or not the file exists yet.

@@ -10,6 +10,7 @@ pub mod file_kind;
 mod filebeat;
 pub mod files;
 pub mod hinted_input;
+pub mod owner;
 mod pushdown;
 pub mod reference;
 mod routes;
@@ -36,8 +37,10 @@ pub use files::{LoadError, PipelineText};
 
 /// A pipeline that has passed every check.
 pub struct Plan {
-    /// The name under which positions are saved: the file's `name:`, else its stem.
+    /// The name of its state: the file's `name:`, else its stem. A run numbers a stem whose state is another file's.
     pub name: String,
+    /// Set if it comes from a pipeline file.
+    pub claim: Option<owner::StateClaim>,
     /// The sources, in file order.
     pub sources: Vec<PlannedSource>,
     /// The sources' own stages, then those shared by all branches.

@@ -254,7 +254,7 @@ fn replay(args: &DlqReplayArgs) -> CommandResult {
     let filter = compile_filter(args.condition.as_deref())?;
     let mut found = None;
     for plan in load(&args.pipeline)? {
-        let Some(branch) = plan.branches.into_iter().find(|branch| branch.name == args.sink) else {
+        let Some(at) = plan.branches.iter().position(|branch| branch.name == args.sink) else {
             continue;
         };
         if found.is_some() {
@@ -263,15 +263,15 @@ fn replay(args: &DlqReplayArgs) -> CommandResult {
                 args.sink
             )));
         }
-        found = Some((plan.name, branch));
+        found = Some((plan, at));
     }
-    let Some((pipeline, branch)) = found else {
+    let Some((plan, at)) = found else {
         return Err(fail(&format!("no pipeline has a sink `{}`", args.sink)));
     };
     let cancelled = Arc::new(AtomicBool::new(false));
     cancel_on_signal(&cancelled)?;
-    let mut replay = Replay::new(&branch, filter.as_ref(), &cancelled);
-    let dir = directory_of(&args.place, pipeline)?.path;
+    let mut replay = Replay::new(&plan.branches[at], filter.as_ref(), &cancelled);
+    let dir = directory_of(&args.place, &plan)?.path;
     files::rotate(&dir, &args.sink).map_err(report_io_error(&dir))?;
     for file in files::files(&dir, &args.sink).map_err(report_io_error(&dir))? {
         let on_unsendable = |number, why| {

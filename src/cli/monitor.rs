@@ -128,14 +128,16 @@ impl MonitorArgs {
     /// Runs a plan, and returns its exit code, and the next plan after SIGHUP.
     fn run_until_reload(
         &self,
-        plan: Plan,
+        mut plan: Plan,
         progress: &mut Arc<Progress>,
         dir: &Path,
         sender: Sender<RunSignal>,
         signals: &Receiver<RunSignal>,
     ) -> Result<(u8, Option<Plan>), CommandError> {
-        let home = (!self.dry_run).then(|| engine::claim_pipeline_dir(dir, &plan.name, &[])).transpose();
-        let data_dir = home.map_err(|error| fail(&error_chain(&error)))?;
+        let homes =
+            (!self.dry_run).then(|| engine::claim_pipeline_dirs(dir, std::slice::from_mut(&mut plan)));
+        let data_dir =
+            homes.transpose().map_err(|error| fail(&error_chain(&error)))?.and_then(|mut homes| homes.pop());
         let _trends = data_dir.as_ref().and_then(|home| TrendRecorder::start(&plan, home));
         let options = EngineOptions { data_dir, ..EngineOptions::default() };
         let is_reload = progress.branches.get().is_some();

@@ -9,7 +9,9 @@ use clap::Args;
 
 use super::locations::pipeline_dirs;
 use super::{CommandResult, DONE, existing_data_dir, fail, print, print_notice, usage};
+use crate::checkpoint::data_dir::is_running;
 use crate::config::suggest;
+use crate::engine;
 use crate::engine::tap::protocol::{CONTROL, MAX_REQUEST_BYTES, TapReply, TapRequest, with_socket_path};
 use crate::plan::files::read_file;
 use crate::plan::{CheckOptions, Plan};
@@ -73,11 +75,20 @@ pub fn run(args: &TapArgs) -> CommandResult {
 
 /// Resolves a file to the name of its pipeline. Errors in the file, such as unset variables, do not matter.
 fn pipeline_name(given: &str, dir: &Path) -> String {
-    let path = Some(Path::new(given)).filter(|path| path.is_file() && !dir.join(given).is_dir());
-    match path.and_then(|path| read_file(path).ok()) {
-        Some(document) => Plan::build(&document, &CheckOptions::default()).explain.name().to_owned(),
-        None => given.to_owned(),
+    let path = Path::new(given);
+    if !path.is_file() || dir.join(given).is_dir() {
+        return given.to_owned();
     }
+    if let Some(running) =
+        engine::states_of_file(dir, path).into_iter().find(|name| is_running(&dir.join(name), name))
+    {
+        return running;
+    }
+
+    let Ok(document) = read_file(path) else { return given.to_owned() };
+    let checked = Plan::build(&document, &CheckOptions::default());
+    let name = checked.plan.and_then(|plan| engine::state_name(dir, &plan).ok());
+    name.unwrap_or_else(|| checked.explain.name().to_owned())
 }
 
 fn connect(pipeline_dir: &Path) -> io::Result<UnixStream> {

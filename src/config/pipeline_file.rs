@@ -60,7 +60,8 @@ pub enum StartPosition {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct RunOptions {
-    /// Name of the pipeline, under which its positions are saved. Default: the file name without its extension.
+    /// Name of the pipeline, and of [its state](../operations.md#data-directory). Default: the file name without its extension,
+    /// numbered if another file has that state.
     pub name: Option<String>,
     /// Where to start if no position is saved: `oldest` (default) reads existing lines, `now` only new ones.
     pub start: Option<StartPosition>,

@@ -1,34 +1,48 @@
 //! The subdirectory of the data directory that holds a pipeline's positions, spools and dead letters.
 //!
-//! * It depends only on the pipeline's name, not on other pipelines or the location of its file.
+//! * It has the pipeline's name, which [`state_owner`](super::state_owner) makes unique to a pipeline file.
 //! * It has mode 0700, because it contains events, positions, and the URLs and headers of spooled requests.
 
-use std::fs;
+use std::fs::{self, File};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
-use crate::checkpoint::data_dir::{DataDirError, check_version, create_private_dir, is_running};
-use crate::output::delivery::spool::Spool;
+use crate::checkpoint::data_dir::{DataDirError, check_version, create_private_dir};
+use crate::plan::Plan;
 
-use super::StartError;
+use super::{StartError, state_owner};
 
-/// Prepares the directory of a pipeline that is about to run, together with the pipelines `siblings`.
+/// Prepares the directories of pipelines that are about to run, and gives each plan the name of its own.
 ///
 /// # Errors
 ///
-/// As [`pipeline_dir`].
-pub fn claim_pipeline_dir(dir: &Path, pipeline: &str, siblings: &[&str]) -> Result<PathBuf, StartError> {
-    let home = pipeline_dir(dir, pipeline)?;
-    for path in [dir, &home] {
-        let failed = |cause| DataDirError::Io { path: path.display().to_string(), cause };
-        create_private_dir(path).map_err(failed)?;
+/// A directory cannot be used, or a plan's `name:` is that of another pipeline.
+pub fn claim_pipeline_dirs(dir: &Path, plans: &mut [Plan]) -> Result<Vec<PathBuf>, StartError> {
+    create_dir(dir)?;
+    // Two pipelines that start together must not choose the same name. The checkpoint's lock backs this one up.
+    let _claiming = File::open(dir).and_then(|dir| dir.lock().map(|()| dir));
+
+    let mut homes = Vec::new();
+    for plan in plans.iter_mut() {
+        let name = state_owner::state_name(dir, plan)?;
+        let home = pipeline_dir(dir, &name)?;
+        create_dir(&home)?;
+        // The first release created it with mode 0755.
+        make_private(dir, &home);
+
+        state_owner::record(&home, &name, plan)?;
+        plan.name = name;
+        homes.push(home);
     }
-    // The first release created it with mode 0755.
-    make_private(dir, &home);
-    if !has_checkpoint(&home, pipeline) {
-        warn_if_renamed(dir, pipeline, siblings);
+
+    for plan in plans.iter() {
+        state_owner::report_left_states(dir, plan, &homes);
     }
-    Ok(home)
+    Ok(homes)
+}
+
+fn create_dir(path: &Path) -> Result<(), DataDirError> {
+    create_private_dir(path).map_err(|cause| DataDirError::Io { path: path.display().to_string(), cause })
 }
 
 /// Removes other users' access to a subdirectory that mcpp created. The data directory itself and mounted volumes keep
@@ -45,25 +59,6 @@ fn make_private(dir: &Path, folder: &Path) {
             folder = %folder.display(),
             "other users have access to events and positions in this directory (mode {mode:04o}); run `chmod 700` on it as its owner"
         );
-    }
-}
-
-/// On a pipeline's first run, warns about spooled events of stopped pipelines, in case it is one of them renamed.
-fn warn_if_renamed(dir: &Path, pipeline: &str, siblings: &[&str]) {
-    for home in subdirs(dir) {
-        let Some(other) = home.file_name().and_then(|name| name.to_str()).filter(|name| *name != pipeline)
-        else {
-            continue;
-        };
-        let spools = subdirs(&home.join("spool").join(other));
-        let left: u64 =
-            spools.iter().filter_map(|folder| Spool::inspect(folder).ok()).map(|left| left.events).sum();
-        if left > 0 && !siblings.contains(&other) && !is_running(&home, other) {
-            tracing::warn!(
-                "{left} events are spooled for pipeline `{other}`, which is not running; if `{pipeline}` is its \
-                 new name, run it once more under the old one to deliver them"
-            );
-        }
     }
 }
 
@@ -85,9 +80,4 @@ pub fn has_checkpoint(home: &Path, pipeline: &str) -> bool {
 /// The directory of a sink's spool.
 pub(super) fn spool_dir(home: &Path, pipeline: &str, sink: &str) -> PathBuf {
     home.join("spool").join(pipeline).join(sink)
-}
-
-fn subdirs(dir: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    entries.map(|entry| entry.path()).filter(|path| path.is_dir()).collect()
 }

@@ -268,6 +268,11 @@ impl PathPatterns {
             && !is_sink_metadata(path)
     }
 
+    /// The include patterns, joined to the pipeline's folder.
+    pub(crate) fn included(&self) -> &[String] {
+        &self.include
+    }
+
     /// The include pattern, as written, that matches `path` directly or through links. The file need not exist.
     pub(crate) fn matching_pattern(&self, path: &Path) -> Option<&str> {
         let real = resolve_path(path);

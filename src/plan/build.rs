@@ -15,6 +15,7 @@ use super::explain::PlanExplanation;
 use super::file_conflicts;
 use super::filebeat::{self, FilebeatReader};
 use super::files::{LoadError, PipelineText, read_files};
+use super::owner::{Owner, StateClaim};
 use super::{Branch, Plan, PlannedSource, PlannedStage, RunSettings, StageInputs, stage_key};
 use super::{hinted_input, pushdown, routes, source_scope, web};
 use crate::alerts::config::AlertsReader;
@@ -163,7 +164,7 @@ impl Plan {
         let root = flags.to_tree(pipeline);
         let context =
             BuildContext { files: flags.into_files(), secrets: Secrets::default(), diags: Diags::default() };
-        context.build(Some(root), dir, name.to_owned(), options)
+        context.build(Some(root), dir, name.to_owned(), None, options)
     }
 
     /// Builds a plan from a document.
@@ -178,7 +179,13 @@ impl Plan {
                 expand(root, &document.folder, options.variables, &mut context.secrets, &mut context.diags);
             });
         }
-        context.build(root, &document.folder, document.default_name(), options)
+        context.build(
+            root,
+            &document.folder,
+            document.default_name(),
+            Some(Path::new(&document.name)),
+            options,
+        )
     }
 }
 
@@ -219,6 +226,7 @@ impl BuildContext {
         root: Option<Node>,
         folder: &Path,
         stem: String,
+        file: Option<&Path>,
         options: &CheckOptions<'_>,
     ) -> CheckedPipeline {
         let BuildContext { mut files, mut secrets, mut diags } = self;
@@ -237,6 +245,10 @@ impl BuildContext {
             watch: StepWatch::default(),
         };
         let mut plan = builder.assemble(&shape, stem);
+        plan.claim = file.map(|file| StateClaim {
+            owner: Owner::new(file, &shape.sources, &plan.sources),
+            is_named: shape.run.name.is_some(),
+        });
         let mut web = shape.web.as_ref().map(|node| {
             let settings = shape.run.web.clone().unwrap_or_default();
             WebConfig::build(settings, &Settings { node, dir: folder }, builder.diags)
@@ -287,7 +299,7 @@ fn container_stages(stages: Node, diags: &mut Diags) -> Option<(Vec<Stage>, Sche
         entries.push(("stages".to_owned(), 0..0, stages));
     }
     let options = CheckOptions { pushdown: false, ..CheckOptions::default() };
-    let mut checked = BuildContext::default().build(Some(root), Path::new(""), String::new(), &options);
+    let mut checked = BuildContext::default().build(Some(root), Path::new(""), String::new(), None, &options);
     diags.findings.append(&mut checked.report.findings);
     let stages = checked.plan?.stages;
     let schema = stages.last()?.schema.clone();
@@ -369,6 +381,7 @@ impl PlanBuilder<'_> {
         file_conflicts::skip_redirected_files(&mut sources, &branches);
         Plan {
             name,
+            claim: None,
             sources,
             stages,
             branches,

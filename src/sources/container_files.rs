@@ -213,6 +213,10 @@ impl Source for ContainerFiles {
         self.paths.skip_output(file);
     }
 
+    fn patterns(&self) -> &[String] {
+        self.paths.included()
+    }
+
     fn matching_pattern(&self, path: &Path) -> Option<&str> {
         self.paths.matching_pattern(path)
     }

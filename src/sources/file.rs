@@ -107,6 +107,10 @@ impl Source for FileSource {
         self.files.paths.skip_output(file);
     }
 
+    fn patterns(&self) -> &[String] {
+        self.files.paths.included()
+    }
+
     fn matching_pattern(&self, path: &Path) -> Option<&str> {
         self.files.paths.matching_pattern(path)
     }

@@ -153,6 +153,10 @@ impl Source for Kafka {
         true
     }
 
+    fn is_durable_queue(&self) -> bool {
+        true
+    }
+
     fn probe(&self) -> Option<BoxFuture<'static, Result<String, String>>> {
         let (config, topic) = (self.config.current(), self.settings.topics[0].clone());
         Some(Box::pin(async move {

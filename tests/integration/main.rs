@@ -119,6 +119,7 @@ mod sidecar;
 mod sign_in;
 mod stage_effects;
 mod start_now;
+mod state_owner;
 mod status;
 mod step_watch;
 mod stop;

@@ -47,10 +47,22 @@ fn resolve_data_dir(flag: &DataDirFlag) -> Result<PathBuf, CommandError> {
     existing_data_dir(flag.data_dir.as_deref())
 }
 
-/// Returns the dead-letter directory of one pipeline.
-pub(super) fn directory_of(flag: &DataDirFlag, pipeline: String) -> Result<DlqDirectory, CommandError> {
+/// Returns the dead-letter directory of a pipeline file.
+pub(super) fn directory_of(flag: &DataDirFlag, plan: &Plan) -> Result<DlqDirectory, CommandError> {
+    let name =
+        engine::state_name(&resolve_data_dir(flag)?, plan).map_err(|error| fail(&error_chain(&error)))?;
+    directory_named(flag, name)
+}
+
+fn directory_named(flag: &DataDirFlag, pipeline: String) -> Result<DlqDirectory, CommandError> {
     let home = engine::pipeline_dir(&resolve_data_dir(flag)?, &pipeline)
         .map_err(|error| fail(&error_chain(&error)))?;
+    if !home.is_dir() {
+        return Err(fail(&format!(
+            "no saved data for pipeline `{pipeline}`; `mcpp dlq list` shows the pipelines with dead letters, and `name:` in a \
+             file selects one"
+        )));
+    }
     Ok(DlqDirectory { pipeline: Some(pipeline), path: home.join("dead-letters") })
 }
 
@@ -61,15 +73,10 @@ pub(super) fn directories(scope: &DlqScope) -> Result<Vec<DlqDirectory>, Command
         let all = all.map(|(pipeline, home)| DlqDirectory { pipeline, path: home.join("dead-letters") });
         return Ok(all.filter(|dir| dir.path.is_dir()).collect());
     };
-    let name = match Path::new(named).is_file() {
-        true => load(&[named.into()])?.first().map_or_else(|| named.clone(), |plan| plan.name.clone()),
-        false => named.clone(),
-    };
-    let dir = directory_of(&scope.place, name)?;
-    if !dir.path.parent().is_some_and(Path::is_dir) {
-        return Err(fail(&format!("no saved data for pipeline `{}`", dir.pipeline.unwrap_or_default())));
+    if Path::new(named).is_file() {
+        return load(&[named.into()])?.iter().map(|plan| directory_of(&scope.place, plan)).collect();
     }
-    Ok(vec![dir])
+    Ok(vec![directory_named(&scope.place, named.clone())?])
 }
 
 /// Loads the pipelines in these files.

@@ -77,7 +77,16 @@ pub(super) struct PipelineResults {
 
 impl PipelineStarter<'_> {
     /// Starts the pipelines.
-    pub(super) fn start(&mut self, plans: Vec<Plan>) -> Result<ActivePipelines, CommandError> {
+    pub(super) fn start(&mut self, mut plans: Vec<Plan>) -> Result<ActivePipelines, CommandError> {
+        // A dry run neither saves nor migrates state.
+        let dir = self.data_dir.as_ref().filter(|_| !self.args.dry_run);
+        let homes = match dir {
+            Some(dir) => {
+                let claimed = engine::claim_pipeline_dirs(dir, &mut plans);
+                claimed.map_err(|error| fail(&error_chain(&error)))?.into_iter().map(Some).collect()
+            }
+            None => vec![None; plans.len()],
+        };
         let observed: Vec<ObservedPipeline> = plans
             .iter()
             .map(|plan| ObservedPipeline {
@@ -106,13 +115,6 @@ impl PipelineStarter<'_> {
             }
             self.served.push(listen);
         }
-        // A dry run neither saves nor migrates state.
-        let dir = self.data_dir.as_ref().filter(|_| !self.args.dry_run);
-        let names: Vec<&str> = plans.iter().map(|plan| plan.name.as_str()).collect();
-        let home =
-            |plan: &Plan| dir.map(|dir| engine::claim_pipeline_dir(dir, &plan.name, &names)).transpose();
-        let homes: Vec<_> =
-            plans.iter().map(home).collect::<Result<_, _>>().map_err(|error| fail(&error_chain(&error)))?;
         let monitors = self.start_monitors(&plans, &observed)?;
         let serve = |(plan, one): (&Plan, &ObservedPipeline)| {
             dir.filter(|_| !self.args.once)

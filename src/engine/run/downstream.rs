@@ -12,7 +12,7 @@ use crate::engine::aggregate_queue::{AggregateQueue, AggregateQueues, QueueSourc
 use crate::engine::{EngineOptions, RunOutcome, StartError};
 use crate::event::{BoxFuture, Schema};
 use crate::metrics::MetricsSnapshot;
-use crate::output::delivery::{DeliverySettings, SpoolChoice};
+use crate::output::delivery::DeliverySettings;
 use crate::output::metric_sink::MetricSink;
 use crate::output::{AnySink, SendError};
 use crate::plan::{Branch, Plan, PlannedSource, RunSettings};
@@ -78,13 +78,12 @@ pub(super) fn split_downstream(
             Arc::new(AggregateQueue::new(&name, &branch.name, persistent, saved.made.get(&branch.name)));
         let source = QueueSource { queue: queue.clone(), schema, persistent };
         let checkpoint = format!("{name}~{}", branch.name);
-        // Spool by default, so that an outage fills the spool rather than the checkpoint.
-        let spool = branch.spool.clone().or(Some(SpoolChoice::Given(true)));
         let plan = Plan {
             name: name.clone(),
+            claim: None,
             sources: vec![PlannedSource { name: "made".into(), kind, source: Box::new(source) }],
             stages: Vec::new(),
-            branches: vec![Branch { spool, late_of: None, ..branch }],
+            branches: vec![Branch { late_of: None, ..branch }],
             run: RunSettings { memory: MEMORY_BUDGET, lanes: Some(1), ..settings.clone() },
             alerts: None,
             web: None,
