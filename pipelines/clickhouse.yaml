@@ -38,7 +38,6 @@ sinks:
         message: "{message}"
         event: "{*:json}"
     delivery: { linger: 2s, in_flight: 1 }   # each insert makes a part on disk
-    spool: { max_size: 512MiB }       # buffer on disk during outages
 
 tests:
   - name: a tool call is extracted and its secret is masked

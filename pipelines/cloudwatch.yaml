@@ -24,7 +24,6 @@ sinks:
       auth: { aws: { service: logs, region: "${AWS_REGION:-us-east-1}" } }
       headers: { x-aws-log-group: "${LOG_GROUP:-mcp}", x-aws-log-stream: "${LOG_STREAM:-mcpp}" }
     delivery: { events: 2000, bytes: 900kB, linger: 1s }   # CloudWatch takes 1 MiB, and adds 26 bytes for each event
-    spool: { max_size: 512MiB }       # buffer on disk during outages
 
 tests:
   - name: a tool call is extracted and its secret is masked

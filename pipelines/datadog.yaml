@@ -31,7 +31,6 @@ sinks:
         mcp: "{*:json}"
       discards: { older_than: 18h, newer_than: 2h, larger_than: 1MB }
     delivery: { events: 1000, bytes: 4MB, linger: 1s }   # Datadog takes 1,000 events and 5 MB
-    spool: { max_size: 512MiB }       # buffer on disk during outages
 
 tests:
   - name: a tool call is extracted and its secret is masked

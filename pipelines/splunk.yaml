@@ -24,7 +24,6 @@ sinks:
       compression: gzip
       body: { time: "{timestamp:unix}", host: "{host}", source: "{deployment}", sourcetype: _json, event: "{*:json}" }
     delivery: { bytes: 900kB, linger: 1s }   # Splunk Cloud takes 1 MB
-    spool: { max_size: 512MiB }       # buffer on disk during outages
 
 tests:
   - name: a tool call is extracted and its secret is masked

@@ -22,7 +22,6 @@ sinks:
       compression: gzip
       discards: { older_than: 7d, newer_than: 2d, larger_than: 256KiB }
     delivery: { linger: 1s }
-    spool: { max_size: 512MiB }       # buffer on disk during outages
 
 tests:
   - name: a tool call is extracted and its secret is masked

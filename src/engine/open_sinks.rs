@@ -76,9 +76,7 @@ fn delivery_channel(storage: DeliveryStorage, health: &SinkHealth) -> (SinkHandl
 
 /// Opens the spool of a sink that stores events, if there is a data directory.
 ///
-/// Unless configured, the spool is enabled if there are several sinks, or the sink fills its requests or has groups that
-/// can fail independently. A leftover spool that is not enabled is still drained. It accepts new events only at shutdown, and
-/// never with `spool: false`.
+/// A leftover spool that is not enabled is still drained, and accepts no new events.
 fn open_storage(
     plan: &Plan,
     branch: &Branch,
@@ -91,29 +89,18 @@ fn open_storage(
         _ => LOCAL_SPOOL_MEMORY.min(plan.run.spool_memory()),
     };
     let (Some(dir), true) = (&options.data_dir, branch.sink.stores_events()) else {
-        return Ok(DeliveryStorage { memory, ..DeliveryStorage::default() });
+        return Ok(DeliveryStorage { spool: None, memory });
     };
     let directory = state_dir::spool_dir(dir, &plan.name, &branch.name);
     let settings = match &branch.spool {
         Some(SpoolChoice::Settings(settings)) => Some(settings.clone()),
         Some(SpoolChoice::Given(true)) => Some(SpoolSettings::default()),
         Some(SpoolChoice::Given(false)) => None,
-        None => {
-            let needs_one = match &branch.sink {
-                // A job that archives logs must not succeed before they are stored.
-                AnySink::Network(remote) if remote.delivery().fills_requests => !options.once,
-                AnySink::Network(remote) if remote.has_groups() => true,
-                AnySink::Sink(sink) if sink.has_groups() => true,
-                _ => plan.branches.len() > 1,
-            };
-            needs_one.then(SpoolSettings::default)
-        }
+        None => needs_spool(plan, branch).then(SpoolSettings::default),
     };
-    let shutdown_spool =
-        (!matches!(branch.spool, Some(SpoolChoice::Given(false)))).then(|| directory.clone());
     let drain_only = SpoolSettings { max_size: Size(0), ..SpoolSettings::default() };
     let Some(settings) = settings.or_else(|| directory.is_dir().then_some(drain_only)) else {
-        return Ok(DeliveryStorage { spool: None, fallback_dir: shutdown_spool, memory });
+        return Ok(DeliveryStorage { spool: None, memory });
     };
     health.spool_max.set(settings.max_size.0);
     let opened = Spool::open(&directory, settings);
@@ -122,7 +109,19 @@ fn open_storage(
         // A file rarely needs its spool, so `spool inspect` lists it only once it was used. This fails unless it is empty.
         let _ = std::fs::remove_dir(&directory);
     }
-    Ok(DeliveryStorage { spool: Some(spool), fallback_dir: shutdown_spool, memory })
+    Ok(DeliveryStorage { spool: Some(spool), memory })
+}
+
+/// Events can wait in a durable queue instead, unless they would hold up other sinks or groups there, or must fill a request.
+fn needs_spool(plan: &Plan, branch: &Branch) -> bool {
+    if plan.branches.len() > 1 || !plan.sources.iter().all(|planned| planned.source.is_durable_queue()) {
+        return true;
+    }
+    match &branch.sink {
+        AnySink::Network(remote) => remote.has_groups() || remote.delivery().fills_requests,
+        AnySink::Sink(sink) => sink.has_groups(),
+        AnySink::Metrics(_) | AnySink::Summary(_) => false,
+    }
 }
 
 /// Finds spooled events whose sink was renamed or removed, and warns about them.

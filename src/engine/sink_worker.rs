@@ -183,7 +183,7 @@ async fn deliver(
         fail_fast: shared.fail_fast,
     };
     let delivery = sink.delivery().with_settings(&branch.delivery);
-    let dir = storage.spool.as_ref().map(|spool| spool.dir().to_owned()).or(storage.fallback_dir.clone());
+    let dir = storage.spool.as_ref().map(|spool| spool.dir().to_owned());
     let delivered = delivery::run(sink, &delivery, context, storage, inbox).await;
 
     let events = shared.counters[at].spooled.get();

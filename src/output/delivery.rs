@@ -18,7 +18,6 @@
 //! Delivery runs on the sink's thread, so disk I/O never blocks a lane.
 
 use std::collections::VecDeque;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -49,6 +48,7 @@ mod group_queues;
 mod last_retries;
 mod lookahead;
 mod outage_log;
+mod recovered_ids;
 mod spill;
 pub mod spool;
 mod witnesses;
@@ -115,9 +115,6 @@ pub struct DeliveryContext<'a> {
 pub struct DeliveryStorage {
     /// The spool, if enabled.
     pub spool: Option<Spool>,
-    /// Without a spool: the directory for events that are unacknowledged at shutdown although later ones were
-    /// delivered.
-    pub fallback_dir: Option<PathBuf>,
     /// The memory in bytes for events that are spooled, about to be, or fill a request. The main queue gets two thirds,
     /// and the group queues share the rest.
     pub memory: usize,
@@ -180,7 +177,7 @@ pub async fn run(
             while let Ok(batch) = inbox.try_recv() {
                 rest.push(batch.into());
             }
-            queues.main.accept(rest);
+            queues.accept(rest);
             return queues.shut_down(Some(reason)).await;
         }
         let due = queues.next_wakeup(now);
@@ -198,7 +195,7 @@ pub async fn run(
                     {
                         batches.push(more.into());
                     }
-                    queues.main.accept(batches);
+                    queues.accept(batches);
                 }
                 None => queues.main.closing = true,
             },
@@ -228,7 +225,6 @@ struct DeliveryQueue<'a> {
     /// Unacknowledged batches with their arrival times, oldest first.
     unacked: VecDeque<(Instant, Arc<InFlightBatch>)>,
     spool: Option<Spool>,
-    fallback_dir: Option<PathBuf>,
     /// Memory limit above which new batches go only to the spool.
     max_buffered_bytes: usize,
     /// Whether all new batches go through the spool.
@@ -252,7 +248,7 @@ impl<'a> DeliveryQueue<'a> {
         sink: &'a dyn NetworkSink,
         options: &'a DeliveryOptions,
         context: DeliveryContext<'a>,
-        DeliveryStorage { spool, fallback_dir, memory }: DeliveryStorage,
+        DeliveryStorage { spool, memory }: DeliveryStorage,
     ) -> DeliveryQueue<'a> {
         context.count_recovered(spool.as_ref().map_or(0, Spool::events));
         let spooling = spool.as_ref().is_some_and(|spool| !spool.is_empty());
@@ -276,7 +272,6 @@ impl<'a> DeliveryQueue<'a> {
             acked_delegations: Vec::new(),
             unacked: VecDeque::new(),
             spool,
-            fallback_dir,
             spooling,
             blocked: VecDeque::new(),
             disk_retry_at: None,

@@ -66,8 +66,7 @@ pub enum WhenFull {
 }
 
 /// Buffers events on disk while a server or a file cannot accept them, and delivers them later, even after a restart.
-/// It is on by default if there are two or more sinks, or if one sink writes to several tenants, addresses, indices,
-/// topics or files, so that none blocks another. For `s3` it is on unless `--once` is given. It requires a data directory.
+/// It is on whenever there is a data directory, [except behind Kafka](../concepts/delivery.md#spool).
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
 #[serde(untagged)]
 pub enum SpoolChoice {
@@ -107,6 +106,8 @@ pub struct DeliveryOptions {
     pub dead_letter_limit: u64,
     /// Failing groups that have filled their part of the spool get dead letters, instead of blocking the others.
     pub evicts_groups: bool,
+    /// The destination cannot recognise every repeated id, so the replay of an event that is in the spool is dropped.
+    pub drops_recovered: bool,
 }
 
 /// The longest that lingering delays a spill, and so the answers to a source's clients.
@@ -128,6 +129,7 @@ impl Default for DeliveryOptions {
             envelope_bytes: 0,
             dead_letter_limit: 512 << 20,
             evicts_groups: true,
+            drops_recovered: false,
         }
     }
 }

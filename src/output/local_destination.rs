@@ -2,57 +2,30 @@
 //!
 //! * One request is written at a time, so each file keeps its order.
 //! * Spooled events are synced before they are acknowledged, because no source would replay them.
-//! * After a kill, the spool and the replay may both have an event. It is written once.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use rustc_hash::FxHashSet;
 use tokio::sync::Notify;
 
 use super::delivery::DeliveryOptions;
 use super::network_sink::{NetworkSink, Request, RequestError, RequestFrame, SinkResponse};
 use super::request_body::RequestBody;
-use super::{Chunk, ChunkOrigin, ChunkResult, Frame, FrameResult, SendError, Sink};
+use super::{Chunk, ChunkOrigin, ChunkResult, Frame, SendError, Sink};
 use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, Event, Schema};
 use crate::telemetry::{BranchCounters, error_chain, failpoint};
-
-/// Two copies of an event are at most this far apart: more than the sources read between two checkpoints.
-const REPLAY_DISTANCE: usize = 900_000;
 
 /// An open local sink.
 pub struct LocalDestination<'a> {
     sink: &'a dyn Sink,
     counters: &'a BranchCounters,
-    written: Mutex<RecentIds>,
     pipe_closed: Notify,
-}
-
-/// At least the last [`REPLAY_DISTANCE`] ids, cut to 64 bits.
-#[derive(Default)]
-struct RecentIds {
-    newer: FxHashSet<u64>,
-    older: FxHashSet<u64>,
-}
-
-impl RecentIds {
-    fn contains(&self, frame: &Frame) -> bool {
-        frame.id.is_some_and(|id| self.newer.contains(&(id.0 as u64)) || self.older.contains(&(id.0 as u64)))
-    }
-
-    fn insert(&mut self, frame: &Frame) {
-        if self.newer.len() >= REPLAY_DISTANCE {
-            self.older = std::mem::take(&mut self.newer);
-        }
-        self.newer.extend(frame.id.map(|id| id.0 as u64));
-    }
 }
 
 impl<'a> LocalDestination<'a> {
     /// Wraps an open sink. `counters` are those of its branch.
     pub fn new(sink: &'a dyn Sink, counters: &'a BranchCounters) -> LocalDestination<'a> {
-        LocalDestination { sink, counters, written: Mutex::default(), pipe_closed: Notify::new() }
+        LocalDestination { sink, counters, pipe_closed: Notify::new() }
     }
 
     /// Completes when the reader of the sink's pipe has closed it.
@@ -60,55 +33,13 @@ impl<'a> LocalDestination<'a> {
         self.pipe_closed.notified().await;
     }
 
-    /// Whether the spool of an earlier run, or the replay after it, is still being written.
-    fn may_repeat_events(&self) -> bool {
-        let recovered = self.counters.recovered.get();
-        recovered > 0 && self.counters.delivered.get() < recovered + REPLAY_DISTANCE as u64
-    }
-
     async fn write(&self, request: &Request) -> Result<ChunkResult, SendError> {
-        // Requests do not overlap, so nothing else needs the ids meanwhile.
-        let mut written = std::mem::take(&mut *self.written.lock().unwrap_or_else(PoisonError::into_inner));
-        if self.may_repeat_events() {
-            let result = self.write_new(request, &mut written).await;
-            *self.written.lock().unwrap_or_else(PoisonError::into_inner) = written;
-            return result.map(ChunkResult::Each);
-        }
-
         match &request.parts[..] {
             [part] if part.len() == part.batch.chunk().frames.len() => {
                 self.write_chunk(part.batch.chunk()).await
             }
-            _ => self.write_chunk(&to_chunk(request, request.iter_frames())).await,
+            _ => self.write_chunk(&to_chunk(request)).await,
         }
-    }
-
-    /// Writes the events that are not among `written`, and adds them.
-    async fn write_new(
-        &self,
-        request: &Request,
-        written: &mut RecentIds,
-    ) -> Result<Vec<FrameResult>, SendError> {
-        let mut results = vec![FrameResult::Stored; request.len()];
-        let mut in_request = RecentIds::default();
-        let mut new = Vec::new();
-        for (at, event) in request.iter_frames().enumerate() {
-            if !written.contains(event.frame) && !in_request.contains(event.frame) {
-                in_request.insert(event.frame);
-                new.push((at, event));
-            }
-        }
-
-        let chunk = to_chunk(request, new.iter().map(|(_, event)| *event));
-        if let ChunkResult::Each(each) = self.write_chunk(&chunk).await? {
-            new.iter().zip(each).for_each(|((at, _), result)| results[*at] = result);
-        }
-        for (at, event) in new {
-            if results[at] == FrameResult::Stored {
-                written.insert(event.frame);
-            }
-        }
-        Ok(results)
     }
 
     async fn write_chunk(&self, chunk: &Chunk) -> Result<ChunkResult, SendError> {
@@ -123,11 +54,11 @@ impl<'a> LocalDestination<'a> {
     }
 }
 
-/// Copies some events of a request.
-fn to_chunk<'a>(request: &Request, events: impl Iterator<Item = RequestFrame<'a>>) -> Chunk {
+/// Copies the events of a request.
+fn to_chunk(request: &Request) -> Chunk {
     let mut chunk = Chunk { bytes: Vec::with_capacity(request.size()), ..Chunk::default() };
     let group = chunk.group(request.group());
-    for event in events {
+    for event in request.iter_frames() {
         chunk.bytes.extend_from_slice(event.body);
         chunk.frames.push(Frame { end: chunk.bytes.len() as u32, header_len: 0, group, ..*event.frame });
     }
@@ -153,6 +84,7 @@ impl NetworkSink for LocalDestination<'_> {
             spill_after: Duration::from_secs(3),
             // Dead letters cannot be replayed to a local sink.
             evicts_groups: false,
+            drops_recovered: true,
             ..DeliveryOptions::default()
         }
     }

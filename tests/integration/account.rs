@@ -1,5 +1,6 @@
 //! Breaks every kind of source and sink, and checks that the views of a pipeline say what is wrong.
 
+mod interrupted;
 #[cfg(feature = "kafka")]
 mod kafka;
 mod sinks;
@@ -403,5 +404,5 @@ fn a_new_pipeline_does_not_call_its_running_sibling_stopped() {
 
     let both = mcpp(["run", "p.yaml", "q.yaml", "--data-dir=data"]).current_dir(dir.path()).start();
     wait_until("the line", || both.stdout_so_far().contains("one"));
-    assert!(!both.stop().stderr.contains("is not running"));
+    assert!(!both.stop().stderr.contains("adopted"));
 }

@@ -426,15 +426,17 @@ fn orphaned_spool_is_reported_and_disabled_spool_is_drained() {
     run(&renamed, &data)
         .args(["--once"])
         .output()
-        .assert_code(0)
+        .assert_code(3)
         .assert_stderr_contains("events are spooled for `out`");
     assert!(spooled(&data) >= 100);
     // Rename the pipeline itself.
     let other = std::fs::read_to_string(&renamed).unwrap().replace("name: faults", "name: other");
-    let other = write_file(dir.path(), "other.yaml", other);
-    let output = "events are spooled for pipeline `faults`, which is not running";
-    run(&other, &data).args(["--once"]).output().assert_code(0).assert_stderr_contains(output);
-    assert!(!run(&other, &data).args(["--once"]).output().assert_code(0).stderr.contains(output));
+    let other = write_file(dir.path(), "pipeline.yaml", other);
+    run(&other, &data)
+        .args(["--once"])
+        .output()
+        .assert_code(0)
+        .assert_stderr_contains("write `name: faults`");
     let off = spooling("spool: false");
     run(&off, &data).args(["--once"]).output().assert_code(0);
     assert_eq!(spooled(&data), 0);

@@ -66,6 +66,27 @@ fn full_disk_gets_each_line_once_after_a_stop_or_a_replay() {
 }
 
 #[test]
+fn a_replay_into_the_spool_is_written_once_although_a_kill_separates_the_copies() {
+    let dir = test_dir();
+    let (dir, copy) = (dir.path(), dir.path().join("copy.ndjson"));
+    prepare(dir, "copy.ndjson");
+    symlink("/dev/full", &copy).unwrap();
+    for run_number in 1..=2 {
+        // Each run reads the log from its start, as after a kill before its first checkpoint.
+        let _ = fs::remove_file(dir.join("data/pipeline/pipeline.checkpoint"));
+        let process = run(dir).start();
+        wait_for_lines(&dir.join("healthy.ndjson"), run_number * LINES);
+        process.stop().assert_code(3).assert_stderr_contains("20000 events of sink copy in the spool");
+    }
+
+    fs::remove_file(&copy).unwrap();
+    run(dir).args(["--once"]).failpoint("file-written", 3).output().assert_aborted_at("file-written");
+    run(dir).args(["--once"]).output().assert_code(0);
+
+    assert!(numbers(&copy).into_iter().eq(0..LINES));
+}
+
+#[test]
 fn unwritable_folder_catches_up_in_order_and_a_job_waits_for_it() {
     let dir = test_dir();
     let (dir, red) = (dir.path(), dir.path().join("teams/red"));

@@ -161,6 +161,7 @@ impl Supervisor<'_> {
             outcome.undelivered += outcome.branches.iter().map(|(_, c)| c.in_flight.get()).sum::<u64>();
             outcome.undelivered += shared.aggregates.lost_events();
             add_leftover_events(&mut outcome, shared);
+            outcome.leftovers.extend(shared.orphaned_spools.iter().cloned());
             outcome.leftovers.extend(self.steps.take_leftovers(shared));
             if outcome.is_final {
                 add_final_losses(&mut outcome, shared);
@@ -251,8 +252,6 @@ fn add_leftover_events(outcome: &mut RunOutcome, shared: &EngineState) {
 
 /// Adds the other records that the destinations lack, including those of earlier runs with this data directory.
 fn add_final_losses(outcome: &mut RunOutcome, shared: &EngineState) {
-    outcome.leftovers.extend(shared.orphaned_spools.iter().cloned());
-
     let events = shared.dead_letters.count().unwrap_or(outcome.dead_letters);
     if events > 0 {
         outcome.leftovers.push(Leftover::DeadLetters { events });

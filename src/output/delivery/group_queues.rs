@@ -19,6 +19,7 @@ use tokio::time::Instant;
 
 use super::dispatcher::{Attempt, AttemptResult, FailingGroup, GroupKey};
 use super::drain_mark::DrainMark;
+use super::recovered_ids::RecoveredIds;
 use super::spool::Spool;
 use super::{
     Delivered, DeliveryQueue, DeliveryStorage, PendingBatch, RunningAttempt, SpoolSettings, WhenFull,
@@ -56,12 +57,19 @@ pub(super) struct DeliveryQueues<'a> {
     /// Round-robin position: the queue that sent last.
     turn: GroupKey,
     drain_mark: Option<DrainMark>,
+    recovered_ids: RecoveredIds,
 }
 
 impl<'a> DeliveryQueues<'a> {
     /// Wraps the main queue and restores a queue for each group spool left by an earlier process.
     pub(super) fn open(main: DeliveryQueue<'a>) -> DeliveryQueues<'a> {
-        let mut queues = DeliveryQueues { main, groups: BTreeMap::new(), turn: 0, drain_mark: None };
+        let mut queues = DeliveryQueues {
+            main,
+            groups: BTreeMap::new(),
+            turn: 0,
+            drain_mark: None,
+            recovered_ids: RecoveredIds::default(),
+        };
         let Some(directory) = queues.main.spool.as_ref().map(|spool| spool.dir().join("groups")) else {
             return queues;
         };
@@ -77,7 +85,26 @@ impl<'a> DeliveryQueues<'a> {
             queue.spooling |= queue.spool.is_none();
             queues.groups.insert(key, queue);
         }
+
+        if queues.main.options.drops_recovered {
+            // The main spool has the newest events.
+            let all = queues.groups.values().chain([&queues.main]);
+            all.filter_map(|queue| queue.spool.as_ref()).for_each(|spool| queues.recovered_ids.read(spool));
+        }
         queues
+    }
+
+    /// Accepts batches from the lanes. An event that is in a spool already counts as delivered.
+    pub(super) fn accept(&mut self, mut batches: Vec<PendingBatch>) {
+        let removed = batches.iter_mut().map(|batch| self.recovered_ids.remove_from(&mut batch.chunk));
+        let repeated = removed.sum::<usize>() as u64;
+        if repeated > 0 {
+            let counters = self.main.context.counters;
+            let _moving = counters.update_guard();
+            counters.in_flight.sub(repeated);
+            counters.delivered.add(repeated);
+        }
+        self.main.accept(batches);
     }
 
     /// Does all work except sending: spooling, dead letters and transfers between queues.

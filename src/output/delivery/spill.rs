@@ -13,8 +13,7 @@ use std::time::Duration;
 
 use super::spool::{Spool, SpoolError};
 use super::{
-    AppendResult, CURSOR_SAVE_INTERVAL, Chunk, DISK_RETRY_DELAY, DeliveryContext, DeliveryQueue,
-    PendingBatch, SpoolSettings,
+    AppendResult, CURSOR_SAVE_INTERVAL, Chunk, DISK_RETRY_DELAY, DeliveryContext, DeliveryQueue, PendingBatch,
 };
 use crate::output::network_sink::in_flight::{InFlightBatch, PendingAck};
 
@@ -356,27 +355,11 @@ impl DeliveryQueue<'_> {
         self.outage_log.log_disk_error(self.context.name, &text);
     }
 
-    /// Opens a fallback spool for unacknowledged events if others were delivered. Otherwise the sources would resume
-    /// before the oldest unacknowledged event and resend the delivered ones.
-    fn spill_at_shutdown(&mut self) {
-        let has_fallback = self.fallback_dir.is_some() && self.spool.is_none();
-        if !has_fallback || self.unacked.is_empty() || self.context.counters.delivered.get() == 0 {
-            return;
-        }
-        let Some(dir) = &self.fallback_dir else { return };
-        match Spool::open(dir, SpoolSettings::default()) {
-            Ok(spool) => self.spool = Some(spool),
-            Err(error) => self.handle_disk_error(&error),
-        }
-        self.disk_retry_at = None;
-    }
-
     /// Persists as many pending events as possible at shutdown.
     pub(super) fn persist(&mut self, aborted: bool) {
         if aborted {
             self.disk_retry_at = None;
             self.write_dead_letters(Instant::now() + DISK_RETRY_DELAY);
-            self.spill_at_shutdown();
             self.spill();
             self.append_blocked();
         }

@@ -191,7 +191,7 @@ fn deliver_to(
 }
 
 fn storage_with(spool: Option<Spool>) -> DeliveryStorage {
-    DeliveryStorage { spool, fallback_dir: None, memory: 16 << 20 }
+    DeliveryStorage { spool, memory: 16 << 20 }
 }
 
 fn deliver_with_sync(
@@ -578,36 +578,17 @@ fn events_stored_after_a_failing_request_are_not_resent_by_the_next_run() {
 }
 
 #[test]
-fn fallback_spool_is_used_only_if_later_events_were_stored() {
+fn disabled_spool_is_drained() {
     let dir = tempfile::tempdir().unwrap();
-    let refuge = dir.path().join("sink");
-    let disk = || DeliveryStorage { fallback_dir: Some(refuge.clone()), ..storage_with(None) };
-    let (all, soon) = (batches(4, 10), Some(Duration::from_millis(200)));
-    let run = |remote: &ScriptedSink| {
-        let delivery = DeliveryOptions { in_flight: 4, events: 3, ..fast_options() };
-        deliver_with_sync(remote, &delivery, disk(), &all, soon, |_| Ok(()), || Ok(()))
-    };
-    let gone = run(&ScriptedSink::new(|_, _| Err(retryable("gone"))));
-    assert!(matches!(gone.ended, Delivered::Left(_)) && !gone.acked.contains(&true) && !refuge.exists());
-    // The first request always fails; three others are in flight with it.
-    let some = ScriptedSink::new(|_, bodies| match bodies[0].as_str() {
-        "{\"n\":0}" => Err(retryable("503")),
-        _ => Ok(SinkResponse::AllStored),
-    });
-    let outcome = run(&some);
-    let stored = some.stored();
-    assert!(!stored.is_empty() && stored.iter().all(|(_, count)| *count == 1));
-    let left = 40 - stored.len() as u64;
-    assert_eq!(outcome.ended, Delivered::Spooled(left));
-    assert!(outcome.acked.iter().all(|settled| *settled));
-    outcome.assert_accounted(40);
-    // Reopen it like a run that has the spool disabled.
-    let closed =
-        Spool::open(&refuge, SpoolSettings { max_size: Size(0), ..SpoolSettings::default() }).unwrap();
+    let down = ScriptedSink::new(|_, _| Err(retryable("503")));
+    let outcome = deliver(&down, &fast_options(), Some(dir.path()), &batches(4, 10), None);
+    assert_eq!(outcome.ended, Delivered::Spooled(40));
+
+    let settings = SpoolSettings { max_size: Size(0), ..SpoolSettings::default() };
+    let disabled = Spool::open(dir.path(), settings).unwrap();
     let back = ScriptedSink::new(|_, _| Ok(SinkResponse::AllStored));
-    let outcome = deliver_with(&back, &fast_options(), Some(closed), &[], None);
-    assert_eq!((outcome.ended, back.stored().len() as u64), (Delivered::All, left));
-    assert!(back.stored().iter().all(|(body, _)| !stored.iter().any(|(other, _)| other == body)));
+    let outcome = deliver_with(&back, &fast_options(), Some(disabled), &[], None);
+    assert_eq!((outcome.ended, back.stored().len()), (Delivered::All, 40));
 }
 
 #[test]
