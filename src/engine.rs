@@ -53,7 +53,7 @@ use crate::telemetry::error_chain;
 use crate::telemetry::health::SinkHealth;
 use crate::telemetry::{BranchCounters, Progress};
 
-pub use leftovers::Leftover;
+pub use leftovers::{Leftover, ReloadLeftovers};
 pub use run::run;
 pub use single_record::RecordFilter;
 pub use state_dir::{claim_pipeline_dirs, has_checkpoint, pipeline_dir};
@@ -131,6 +131,8 @@ pub struct RunOutcome {
     pub dead_letters_lost: bool,
     /// Everything that is not delivered, and where it is.
     pub leftovers: Vec<Leftover>,
+    /// The next run reads all undelivered events again.
+    pub can_replay: bool,
     /// No run follows, so the leftovers are lost.
     pub is_final: bool,
     /// Records truncated at the size limit.

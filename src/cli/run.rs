@@ -78,6 +78,7 @@ pub fn run(args: &RunArgs) -> CommandResult {
         running: RunningPipelines::default(),
         served: Vec::new(),
         has_losses: false,
+        reload_leftovers: Default::default(),
     };
     let mut current = starter.start(plans)?;
     // The configuration before the last SIGHUP, restored if the new one fails to start.

@@ -1,8 +1,9 @@
 //! What a run has not delivered at its end, and where that is.
 
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use super::RunOutcome;
 use crate::input::last_read::{UnreadLog, UnreadText};
 use crate::telemetry::account::Loss;
 use crate::text::human;
@@ -17,6 +18,8 @@ const MAX_NAMED_LOGS: usize = 10;
 pub enum Leftover {
     /// Events that a sink has neither confirmed nor spooled. If positions are saved, the next run reads them again.
     Undelivered { sink: String, events: u64 },
+    /// The same from a pipeline that a reload has replaced, and whose source cannot be read again.
+    LostInReload { sink: String, events: u64 },
     /// Events in a sink's spool, which is the directory `dir`.
     Spooled { sink: String, events: u64, dir: PathBuf },
     /// Events that an aggregator has emitted and no sink has taken. A checkpoint keeps them.
@@ -53,6 +56,40 @@ impl Leftover {
     }
 }
 
+/// What the pipelines before a reload have left, and their successors do not report.
+#[derive(Debug, Default)]
+pub struct ReloadLeftovers(Vec<Leftover>);
+
+impl ReloadLeftovers {
+    /// Adds those of a run that a reload has ended.
+    pub fn add(&mut self, outcome: &RunOutcome) {
+        for left in &outcome.leftovers {
+            match left {
+                Leftover::Undelivered { sink, events } if !outcome.can_replay => {
+                    self.0.push(Leftover::LostInReload { sink: sink.clone(), events: *events });
+                }
+                Leftover::Spooled { .. } => self.0.push(left.clone()),
+                _ => {}
+            }
+        }
+    }
+
+    /// Forgets the spools in the directory of a pipeline that starts.
+    pub fn hand_over(&mut self, home: &Path) {
+        self.0.retain(|left| !matches!(left, Leftover::Spooled { dir, .. } if dir.starts_with(home)));
+    }
+
+    /// Whether no later run can deliver some of them.
+    pub fn has_lost_events(&self) -> bool {
+        self.0.iter().any(|left| matches!(left, Leftover::LostInReload { .. }))
+    }
+
+    /// All of them, oldest first.
+    pub fn as_slice(&self) -> &[Leftover] {
+        &self.0
+    }
+}
+
 /// A phrase that follows "stopped with". Counts have no separators, because scripts read them.
 impl fmt::Display for Leftover {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -60,6 +97,9 @@ impl fmt::Display for Leftover {
         match self {
             Leftover::Undelivered { sink, events } => {
                 write!(f, "{} not delivered to sink {sink}", plain(events, "event"))
+            }
+            Leftover::LostInReload { sink, events } => {
+                write!(f, "{} not delivered to sink {sink}, before a reload", plain(events, "event"))
             }
             Leftover::Spooled { sink, events, dir } => {
                 write!(f, "{} of sink {sink} in the spool {}", plain(events, "event"), dir.display())

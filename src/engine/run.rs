@@ -84,6 +84,7 @@ fn start(
     // Late-event branches receive nothing from this run's sources.
     let late: Vec<Branch> = plan.branches.extract_if(.., |branch| branch.late_of.is_some()).collect();
     let resumes = plan.sources.iter().any(|s| s.source.resumes());
+    let can_replay = options.data_dir.is_some() && plan.sources.iter().all(|s| s.source.resumes());
     let name = context.as_ref().map_or(&plan.name, |context| &context.checkpoint);
     let (checkpointer, mut saved) = open_checkpoint(&plan, name, &options)?;
     if let Some(aside) = options.data_dir.as_ref().and_then(|dir| lost_checkpoint(dir, name)) {
@@ -213,7 +214,7 @@ fn start(
         steps,
         saved_at: Instant::now(),
         warned_at: (!options.once).then(Instant::now),
-        outcome: RunOutcome { branches, ..RunOutcome::default() },
+        outcome: RunOutcome { branches, can_replay, ..RunOutcome::default() },
         reported,
         sources,
         sinks,

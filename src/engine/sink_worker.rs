@@ -192,15 +192,7 @@ async fn deliver(
         shared.spooled.lock().unwrap_or_else(|e| e.into_inner()).push(spooled);
     }
     match delivered {
-        Delivered::All => SinkEnd::Done,
-        Delivered::Spooled(_) => {
-            // A job that archives logs must not succeed before they are stored, unless it has asked for a spool.
-            if shared.once && delivery.fills_requests && branch.spool.is_none() {
-                let reason = "events are spooled but not stored; run again to store them".to_owned();
-                return SinkEnd::Failed(SendError::Refused { destination: branch.name.clone(), reason });
-            }
-            SinkEnd::Done
-        }
+        Delivered::All | Delivered::Spooled(_) => SinkEnd::Done,
         Delivered::Left(reason) => {
             SinkEnd::Failed(SendError::Refused { destination: branch.name.clone(), reason })
         }

@@ -235,6 +235,7 @@ struct DeliveryQueue<'a> {
     disk_retry_at: Option<Instant>,
     /// When to retry reading. Tracked separately, because reading is how a full disk is drained.
     read_retry_at: Option<Instant>,
+    opened_at: Instant,
     cursor_saved_at: Instant,
     /// The channel from the lanes is closed.
     closing: bool,
@@ -276,6 +277,7 @@ impl<'a> DeliveryQueue<'a> {
             blocked: VecDeque::new(),
             disk_retry_at: None,
             read_retry_at: None,
+            opened_at: now,
             cursor_saved_at: now,
             closing: false,
             has_tried_closing: false,

@@ -12,7 +12,7 @@ use crate::cli::signals::RunSignal;
 use crate::cli::timeline::TimelineFormat;
 use crate::cli::{CommandError, DONE, fail, print_notice, progress, web};
 use crate::engine::exit_code::{Ending, FinalAccount, Shortfall};
-use crate::engine::{self, EngineOptions, Leftover, RunOutcome, StartError, StopSignal};
+use crate::engine::{self, EngineOptions, Leftover, ReloadLeftovers, RunOutcome, StartError, StopSignal};
 use crate::input::Source;
 use crate::metrics::self_metrics::ObservedPipeline;
 use crate::monitor::{self, MonitorOptions};
@@ -39,6 +39,7 @@ pub(super) struct PipelineStarter<'a> {
     pub(super) served: Vec<std::net::SocketAddr>,
     /// Whether the pipelines that have ended, also before a reload, have lost records.
     pub(super) has_losses: bool,
+    pub(super) reload_leftovers: ReloadLeftovers,
 }
 
 /// The thread of a pipeline.
@@ -80,13 +81,14 @@ impl PipelineStarter<'_> {
     pub(super) fn start(&mut self, mut plans: Vec<Plan>) -> Result<ActivePipelines, CommandError> {
         // A dry run neither saves nor migrates state.
         let dir = self.data_dir.as_ref().filter(|_| !self.args.dry_run);
-        let homes = match dir {
+        let homes: Vec<Option<PathBuf>> = match dir {
             Some(dir) => {
                 let claimed = engine::claim_pipeline_dirs(dir, &mut plans);
                 claimed.map_err(|error| fail(&error_chain(&error)))?.into_iter().map(Some).collect()
             }
             None => vec![None; plans.len()],
         };
+        homes.iter().flatten().for_each(|home| self.reload_leftovers.hand_over(home));
         let observed: Vec<ObservedPipeline> = plans
             .iter()
             .map(|plan| ObservedPipeline {
@@ -241,7 +243,7 @@ impl PipelineStarter<'_> {
     pub(super) fn finish(&mut self, current: ActivePipelines) -> PipelineResults {
         let is_signalled = current.stop_signal.get().is_some();
         let ending = if current.is_asked_to_stop { Ending::Stopped } else { Ending::Finished };
-        let mut finished = current.finish(ending);
+        let mut finished = current.finish(ending, &mut self.reload_leftovers);
         let mut has_losses = false;
         for one in self.running.read().unwrap_or_else(PoisonError::into_inner).iter() {
             let account = one.progress.to_account();
@@ -272,6 +274,7 @@ impl PipelineStarter<'_> {
     /// Returns the process exit code, given the account of its last pipelines.
     pub(super) fn exit_code(&self, mut account: FinalAccount) -> u8 {
         account.add_if(self.has_losses, Shortfall::Loss);
+        account.add_if(self.reload_leftovers.has_lost_events(), Shortfall::Undelivered);
         if account.ending == Ending::Stopped && self.args.once {
             print_notice("interrupted before the job was done; run it again");
             account.ending = Ending::Interrupted;
@@ -304,13 +307,14 @@ impl ActivePipelines {
     }
 
     /// Joins the pipelines and reports their outcomes.
-    fn finish(self, ending: Ending) -> PipelineResults {
+    fn finish(self, ending: Ending, reload_leftovers: &mut ReloadLeftovers) -> PipelineResults {
+        let is_reload = self.is_asked_to_stop && self.stop_signal.get().is_none();
         let ended: Vec<_> = self.threads.into_iter().map(|(store, thread)| (store, thread.join())).collect();
         drop((self.line, self.backlog_reporter, self.status, self.recorders, self.monitors, self.dashboards));
         let mut finished = PipelineResults {
             account: FinalAccount::new(ending),
             all_started: true,
-            leftovers: Vec::new(),
+            leftovers: if is_reload { Vec::new() } else { reload_leftovers.as_slice().to_vec() },
             is_final: false,
         };
         for (store, ended) in ended {
@@ -333,6 +337,9 @@ impl ActivePipelines {
                         print_notice("to keep dead letters, set a directory with --data-dir");
                     }
                     finished.is_final |= outcome.is_final && !outcome.leftovers.is_empty();
+                    if is_reload {
+                        reload_leftovers.add(&outcome);
+                    }
                     finished.leftovers.extend(outcome.leftovers);
                 }
                 Ok(Err(error)) => {

@@ -10,7 +10,10 @@ use super::DeliveryQueue;
 /// At the end of the input, retries continue for this long after the last success, because an import may have no next run.
 const RETRY_WINDOW: Duration = Duration::from_secs(30);
 
-/// The same at a stop.
+/// They also continue for this long after a queue's start, because a job's first request may meet a brief outage.
+const FIRST_RETRY_WINDOW: Duration = Duration::from_secs(5);
+
+/// How long retries continue after the last success at a stop.
 const STOP_RETRY_WINDOW: Duration = Duration::from_secs(2);
 
 /// The longest backoff during the last retries.
@@ -66,7 +69,8 @@ impl<'a> DeliveryQueue<'a> {
                 Instant::now() >= time.into() && since_success >= RETRY_WINDOW
             }
             Some(LastRetries::One) => self.has_tried_closing && since_success >= STOP_RETRY_WINDOW,
-            None => self.context.stopping.load(Ordering::Relaxed) || since_success >= RETRY_WINDOW,
+            None if self.context.stopping.load(Ordering::Relaxed) => true,
+            None => since_success >= RETRY_WINDOW && self.opened_at.elapsed() >= FIRST_RETRY_WINDOW,
         }
     }
 }

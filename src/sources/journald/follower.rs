@@ -27,6 +27,9 @@ const USUAL_PIPE_SIZE: usize = 64 << 10;
 /// journalctl writes each entry by itself. After a short read, this pause for each usual capacity lets some gather.
 const GATHER_TIME: Duration = Duration::from_millis(1);
 
+/// How long `journalctl` may take for its first output, before its silence ends the records that an earlier run has held.
+const START_PATIENCE: Duration = Duration::from_secs(10);
+
 /// How often an idle follower looks at its directory.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -189,7 +192,7 @@ impl Follower {
         let mut reader = EntryReader::new(self.max_line_bytes);
         let mut buffer = vec![0; enlarge_pipe(&output)];
         let mut idle = IdleTimer::new(self.mode.live, Instant::now());
-        idle.reset(Instant::now());
+        idle.reset(Instant::now() + START_PATIENCE);
         loop {
             let patience =
                 idle.due().map_or(CHECK_INTERVAL, |due| due.saturating_duration_since(Instant::now()));
