@@ -22,6 +22,8 @@ pub enum Leftover {
     LostInReload { sink: String, events: u64 },
     /// Events in a sink's spool, which is the directory `dir`.
     Spooled { sink: String, events: u64, dir: PathBuf },
+    /// The same for a sink or a pipeline that was renamed or removed.
+    Orphaned { sink: String, events: u64, dir: PathBuf },
     /// Events that an aggregator has emitted and no sink has taken. A checkpoint keeps them.
     Queued { events: u64 },
     /// Records that unread lines may continue.
@@ -68,7 +70,9 @@ impl ReloadLeftovers {
                 Leftover::Undelivered { sink, events } if !outcome.can_replay => {
                     self.0.push(Leftover::LostInReload { sink: sink.clone(), events: *events });
                 }
-                Leftover::Spooled { .. } => self.0.push(left.clone()),
+                Leftover::Spooled { sink, events, dir } | Leftover::Orphaned { sink, events, dir } => {
+                    self.0.push(Leftover::Orphaned { sink: sink.clone(), events: *events, dir: dir.clone() });
+                }
                 _ => {}
             }
         }
@@ -76,7 +80,7 @@ impl ReloadLeftovers {
 
     /// Forgets the spools in the directory of a pipeline that starts.
     pub fn hand_over(&mut self, home: &Path) {
-        self.0.retain(|left| !matches!(left, Leftover::Spooled { dir, .. } if dir.starts_with(home)));
+        self.0.retain(|left| !matches!(left, Leftover::Orphaned { dir, .. } if dir.starts_with(home)));
     }
 
     /// Whether no later run can deliver some of them.
@@ -103,6 +107,14 @@ impl fmt::Display for Leftover {
             }
             Leftover::Spooled { sink, events, dir } => {
                 write!(f, "{} of sink {sink} in the spool {}", plain(events, "event"), dir.display())
+            }
+            Leftover::Orphaned { sink, events, dir } => {
+                let events = plain(events, "event");
+                write!(
+                    f,
+                    "{events} of sink {sink} in the spool {}, which waits for its old name",
+                    dir.display()
+                )
             }
             Leftover::Queued { events } => write!(f, "{} not delivered", plain(events, "aggregated event")),
             Leftover::Held { records } => {

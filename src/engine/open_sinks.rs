@@ -142,7 +142,7 @@ pub(super) fn find_orphaned_spools(plan: &Plan, data_dir: &Path) -> Vec<Leftover
                 "{events} events are spooled for `{name}`, but this pipeline has no network or file sink of that name; \
                  add one to deliver them, or view them with `mcpp spool inspect`"
             );
-            orphans.push(Leftover::Spooled { sink: name.to_string(), events, dir: entry.path() });
+            orphans.push(Leftover::Orphaned { sink: name.to_string(), events, dir: entry.path() });
         }
     }
     orphans

@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 use crate::checkpoint::data_dir::{self, DataDirError, is_running};
 use crate::checkpoint::locations::pipeline_dirs;
 use crate::output::delivery::spool::Spool;
-use crate::plan::Plan;
 use crate::plan::owner::Owner;
+use crate::plan::{Plan, PlannedSource};
 use crate::telemetry::error_chain;
 use crate::wording::count;
 
@@ -61,12 +61,18 @@ impl State {
     }
 
     /// Without a record, the positions are the only trace of the sources. Those of a removed source stay, so one that fits
-    /// is enough.
+    /// is enough. Events without any position fit only a source that keeps none, or whose logs are all gone.
     fn positions_fit(&self, plan: &Plan) -> bool {
-        let Ok(Some(checkpoint)) = data_dir::peek(&self.home, &self.name) else { return true };
+        let checkpoint = data_dir::peek(&self.home, &self.name).ok().flatten().unwrap_or_default();
+        if checkpoint.partitions.is_empty() {
+            let leaves_none = |planned: &PlannedSource| {
+                !planned.source.resumes() || checkpoint.retired_until.contains_key(&planned.name)
+            };
+            return self.spooled_events() == 0 || plan.sources.iter().any(leaves_none);
+        }
+
         let fits = |key: &String| plan.sources.iter().any(|source| source.may_own_position(key));
-        checkpoint.partitions.is_empty()
-            || checkpoint.partitions.keys().take(MAX_COMPARED_POSITIONS).any(fits)
+        checkpoint.partitions.keys().take(MAX_COMPARED_POSITIONS).any(fits)
     }
 
     fn spooled_events(&self) -> u64 {
@@ -125,8 +131,12 @@ pub fn states_of_file(dir: &Path, file: &Path) -> Vec<String> {
 /// Records the plan's file as the owner of the state `name`. A running pipeline keeps it, and its lock ends this start.
 pub(super) fn record(home: &Path, name: &str, plan: &Plan) -> Result<(), DataDirError> {
     let Some(claim) = &plan.claim else { return Ok(()) };
-    if read_owner(home).as_ref() == Some(&claim.owner) || is_running(home, name) {
+    let earlier = read_owner(home);
+    if earlier.as_ref() == Some(&claim.owner) || is_running(home, name) {
         return Ok(());
+    }
+    if let Some(earlier) = earlier.filter(|earlier| earlier.file != claim.owner.file) {
+        tracing::info!("continuing with the state of {}, in {}", earlier.file, home.display());
     }
 
     let path = home.join(OWNER_FILE);

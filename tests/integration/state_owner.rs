@@ -196,3 +196,22 @@ fn commands_that_take_a_file_find_its_own_state() {
     wait_until("the tap", || is_tapped(&shop));
     assert!(!is_tapped(&hospital));
 }
+
+#[test]
+fn unrecorded_events_without_a_position_go_only_to_a_source_that_keeps_none() {
+    let dir = test_dir();
+    let (piped, shop) = (Project::new(&dir, "piped"), Project::new(&dir, "shop"));
+    let sinks = json!({ "logs": { "http": { "url": piped.server.url() } } });
+    write_file(
+        &piped.folder,
+        "mcpp.yaml",
+        json!({ "sources": { "app": { "stdin": {} } }, "sinks": sinks }).to_string(),
+    );
+    piped.status.store(503, Ordering::SeqCst);
+    piped.command(&["run"]).stdin("INFO from a pipe\n").output().assert_code(3);
+    piped.status.store(200, Ordering::SeqCst);
+    FirstOwner::Unrecorded.apply(&piped);
+
+    assert_eq!(shop.deliver().1, ["INFO a line of shop"]);
+    assert_eq!(piped.deliver().1, ["INFO from a pipe"]);
+}
