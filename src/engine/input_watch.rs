@@ -6,6 +6,7 @@ mod doubt;
 mod error_mark;
 mod gate_calls;
 mod gate_fields;
+mod gate_fragments;
 mod level_evidence;
 mod name_likeness;
 mod row_account;
@@ -14,11 +15,11 @@ mod tally;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::event::{Batch, Field, Identity, NO_TIME, Row, RowFlags};
+use crate::event::{Batch, Field, Identity, NO_TIME, Row};
 use crate::input::decode::UnwrappedPrefix;
 use crate::masking::mask_log_text;
 use crate::stages::watch::StepWatch;
-use crate::telemetry::{Counter, Progress};
+use crate::telemetry::Progress;
 use crate::text::human::blank_controls;
 use crate::text::human::{bytes, clean};
 use crate::wording::count;
@@ -26,6 +27,7 @@ use banner::BannerSigns;
 use gate_calls::CallWatch;
 pub use gate_calls::UnseenSignal;
 use gate_fields::FieldWatch;
+use gate_fragments::FragmentWatch;
 pub use row_account::RowAccount;
 use row_account::RowTotals;
 use tally::Tally;
@@ -46,8 +48,7 @@ pub struct InputWatch {
     tally: Tally,
     gate_fields: FieldWatch,
     gate_calls: CallWatch,
-    /// The cut lines of exports, counted only for a gate.
-    damaged: Counter,
+    gate_fragments: FragmentWatch,
 }
 
 #[derive(Debug, Default)]
@@ -78,7 +79,7 @@ impl InputWatch {
             seen: Mutex::default(),
             gate_fields: question.check.as_ref().map(FieldWatch::new).unwrap_or_default(),
             gate_calls: question.check.as_ref().map(CallWatch::new).unwrap_or_default(),
-            damaged: Counter::new(),
+            gate_fragments: FragmentWatch::default(),
             tally: Tally::new(question),
         }
     }
@@ -92,11 +93,10 @@ impl InputWatch {
             progress.note_layout(&batch.partition.name, layout);
         }
         self.tally.observe(batch);
-        if self.tally.check().is_some() {
+        if let Some(gate) = self.tally.check() {
             self.gate_fields.observe(batch);
             self.gate_calls.observe(batch);
-            self.damaged
-                .add(batch.alive().filter(|at| batch.rows[*at].flags.has(RowFlags::DAMAGED)).count() as u64);
+            self.gate_fragments.observe(batch, gate);
         }
         if !self.tally.is_live() {
             self.observe_format(batch);
@@ -190,10 +190,7 @@ impl InputWatch {
         if self.doubts_check() {
             obstacles.push("a record that was not understood may match".to_owned());
         }
-        if self.damaged.get() > 0 {
-            obstacles
-                .push(format!("an export has {}; export it again", count(self.damaged.get(), "cut line")));
-        }
+        obstacles.extend(self.gate_fragments.obstacles());
         obstacles
     }
 

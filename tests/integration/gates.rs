@@ -250,3 +250,25 @@ fn a_cut_line_of_an_export_passes_no_gate() {
             .assert_stderr_contains("1 cut line");
     }
 }
+
+#[test]
+fn a_gate_fails_for_a_record_that_it_sees_only_in_part() {
+    let dir = test_dir();
+    let framed = |text: &str| {
+        format!("{}\n", json!({ "log": format!("{text}\n"), "stream": "stdout", "time": time(0) }))
+    };
+    let engine_log = |damage: &str| framed("INFO ready").repeat(5) + damage + &framed("ERROR boom");
+    let long = "x".repeat(1_200_000);
+    let long_line = format!("{} INFO {long} password=1\n", time(0));
+
+    for (log, condition, code) in [
+        (engine_log(""), "level >= ERROR", 4),
+        (engine_log(r#"{"log":"INFO cu"#), "level >= ERROR", 1),
+        (engine_log(&"\0".repeat(700)), "level >= ERROR", 1),
+        (format!("{{\"msg\":\"{long}\",\"level\":\"error\"}}\n"), "level >= ERROR", 1),
+        (long_line.clone(), "message contains \"password=\"", 1),
+        (long_line, "level >= ERROR", 0),
+    ] {
+        run_on(dir.path(), &log, false, &["logs", "--quiet", "--fail-on", condition]).assert_code(code);
+    }
+}
