@@ -204,3 +204,16 @@ fn a_job_fails_if_a_container_is_missing() {
             .assert_code(code);
     }
 }
+
+#[test]
+fn a_job_succeeds_with_a_new_file_in_place_of_the_one_that_it_has_read() {
+    let dir = test_dir();
+    let source = json!({ "file": { "paths": ["nightly.log"] } });
+    for night in 0..3 {
+        let next = write_file(dir.path(), "next", format!("INFO night {night}\n"));
+        std::fs::rename(next, dir.path().join("nightly.log")).unwrap();
+
+        let done = job(dir.path(), &source, &json!({ "out": { "console": {} } })).args(["--once"]).output();
+        assert_eq!(done.assert_code(0).text().lines().count(), 1);
+    }
+}

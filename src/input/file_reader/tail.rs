@@ -369,15 +369,16 @@ impl Tail {
                 .lost_bytes
                 .is_some_and(|unread| cx.resume_in_compressed_copy(&position) || unread == 0 && is_free());
         let gap = located.lost_bytes.is_some() && !is_removed;
-        // A job may rewrite its log for each run.
-        let is_rewritten = || {
-            tail.target.container.is_none()
-                && tail.files.len() == 1
-                && fs::metadata(&tail.target.path).is_ok_and(|file| position.is_same_file(&file))
-        };
+        // A job may rewrite its log for each run, and its input may be a new file each time.
+        let is_only_file = tail.target.container.is_none() && tail.files.len() == 1;
+        let is_rewritten =
+            || is_only_file && fs::metadata(&tail.target.path).is_ok_and(|file| position.is_same_file(&file));
         match located.lost_bytes {
             Some(_) if is_removed => {}
             Some(0) if is_rewritten() => tail.target.report_suspected_gap("emptied", cx.sender.progress()),
+            Some(0) if is_only_file && cx.once => {
+                tail.target.report_suspected_gap("replaced", cx.sender.progress())
+            }
             Some(seen) => {
                 // Newer rotated files imply that this one was rotated too, and so was full.
                 let full = tail
