@@ -184,7 +184,6 @@ mod tests {
             ("2026-03-10T12:00:00Z INFO from 10.0.0.1:8080", noon),
             ("INFO [2026/03/10 14:00:00] in the given zone", noon),
             ("[10/Mar/2026:07:00:00 -0500]", noon),
-            ("Tue Mar 10 14:00:00 2026", noon),
             ("20260310T120000Z", noon),
             (r#"{"ts":1773144000000}"#, noon),
             (r#"{"ts":1.773144e9}"#, noon),
@@ -193,6 +192,8 @@ mod tests {
             ("1773144000 expires 2026-03-10T13:00:00Z", Some(TimeExtent(Some((NOON, NOON + HOUR))))),
             ("id 12345678-17e8-4abc-9def-123456789012 a1773144000 took 1.25 s", untimed),
             ("Mar 10 12:00:00 host", None),
+            // Its middle is also a time without a year.
+            ("Tue Mar 10 14:00:00 2026", None),
             ("12:00:00 INFO", None),
             ("03/10/2026 12:00:00", None),
             ("[10-Mar-2026 13:00:00 Europe/Berlin]", None),

@@ -398,7 +398,7 @@ fn a_new_pipeline_does_not_call_its_running_sibling_stopped() {
     let dir = test_dir();
     write_file(dir.path(), "in.log", "INFO one\n");
     let down = MockServer::start(|_| HttpReply::status(503));
-    run_once(dir.path(), &json!({ "http": { "url": down.url() }, "spool": true })).output().assert_code(0);
+    run_once(dir.path(), &json!({ "http": { "url": down.url() }, "spool": true })).output().assert_code(3);
     let other = json!({ "sources": { "in": { "file": { "paths": ["in.log"] } } }, "sinks": { "out": { "console": {} } } });
     write_file(dir.path(), "q.yaml", other.to_string());
 

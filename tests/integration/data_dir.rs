@@ -141,7 +141,7 @@ fn first_start_reports_the_backlog_size() {
     write_file(dir.path(), "in.log", line.repeat(30_000));
     let text = format!(
         "memory: 1MiB\nsources: {{ in: {{ file: {{ paths: [in.log] }} }} }}\n\
-         sinks: {{ out: {{ http: {{ url: '{}' }} }} }}\n",
+         sinks: {{ out: {{ http: {{ url: '{}' }}, spool: false }} }}\n",
         web.url()
     );
     write_file(dir.path(), "p.yaml", text);

@@ -315,7 +315,7 @@ fn short_lines_of_many_files_stay_within_budget_once_encoded() {
 
 #[test]
 fn dead_letters_are_replayed_once_the_destination_accepts_them() {
-    let (dir, server) = (test_dir(), Server::new(400));
+    let (dir, server) = (test_dir(), Server::new(413));
     let data = dir.path().join("data");
     let pipeline = pipeline(dir.path(), &server.web.url(), "", "delivery: { events: 10 }");
     let mut log = Log::new(&container(dir.path()), "box", Framing::JsonFile, u64::MAX, false);
@@ -349,7 +349,7 @@ fn dead_letters_are_replayed_once_the_destination_accepts_them() {
 #[test]
 #[ignore = "needs root"]
 fn rejected_event_waits_until_its_dead_letter_can_be_written() {
-    let (dir, server) = (test_dir(), Server::new(400));
+    let (dir, server) = (test_dir(), Server::new(413));
     let disk = Disk::new(dir.path().join("data"), "1m");
     let (filler, scraper) = (disk.0.join("filler"), Scraper::start());
     let pipeline = pipeline(dir.path(), &server.web.url(), &scraper.setting(), "delivery: { events: 10 }");

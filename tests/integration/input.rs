@@ -404,7 +404,7 @@ just text\n";
 }
 
 #[test]
-fn an_unreadable_file_among_ten_is_a_warning() {
+fn an_unreadable_file_among_ten_hides_no_other() {
     let dir = test_dir();
     for number in 0..9 {
         write_file(
@@ -417,7 +417,7 @@ fn an_unreadable_file_among_ten_is_a_warning() {
     // Reading it fails for root too.
     symlink("/proc/self/mem", dir.path().join("mem.log")).unwrap();
     let pattern = dir.path().join("*.log");
-    let output = json_of(pattern.to_str().unwrap()).output().assert_code(0).assert_stderr_contains("mem.log");
+    let output = json_of(pattern.to_str().unwrap()).output().assert_code(1).assert_stderr_contains("mem.log");
     assert_eq!(output.messages(), (0..9).map(|number| format!("line {number}")).collect::<Vec<_>>());
 }
 
@@ -711,7 +711,7 @@ fn hundred_incomplete_lines_of_900_kib_make_progress() {
 }
 
 #[test]
-fn permission_errors_fail_the_command_only_if_no_file_is_readable() {
+fn permission_errors_fail_the_command_after_the_readable_files() {
     let dir = test_dir();
     let everybody = std::fs::Permissions::from_mode(0o755);
     std::fs::set_permissions(dir.path(), everybody.clone()).unwrap();
@@ -733,7 +733,7 @@ fn permission_errors_fail_the_command_only_if_no_file_is_readable() {
         "{reported}"
     );
     let (code, out, reported) = run(&[&closed, &open]);
-    assert_eq!((code, &*out), (Some(0), "two\n"), "{reported}");
+    assert_eq!((code, &*out), (Some(1), "two\n"), "{reported}");
     assert!(reported.contains("Permission denied"), "{reported}");
 }
 
@@ -797,7 +797,7 @@ fn archives_are_refused_with_the_command_that_unpacks_them() {
             let output = run.output().assert_code(1);
             assert!(output.stdout.is_empty() && output.stderr.contains(command), "{}", output.stderr);
         }
-        let both = json_of(&path).args(["--file", &good]).output().assert_code(0);
+        let both = json_of(&path).args(["--file", &good]).output().assert_code(1);
         assert_messages(&both.json(), &["BZh9 is text"]);
     }
 }

@@ -38,6 +38,10 @@ const MAX_OVERLAP: i64 = 1_440;
 /// events that were missed. Add the two for the window's total. A run with `--once` closes all windows or, with a data
 /// directory, those that have ended by the wall clock.
 ///
+/// With `late: drop` or `late.to`, an event of a tumbling window is late once its own container or file has passed the window's end
+/// plus `lateness`, so that results do not depend on the speed of reading. `late.to` does not forward an event that an overlapping
+/// window still counts.
+///
 /// Changing `window`, `every`, `session`, `by` or the functions emits the open windows with what they have counted, and their
 /// old fields. A sink that is only renamed continues them. If the stage or its sink is removed, their results wait in the
 /// checkpoint until a sink of that name has the stage again, and each start says so.
@@ -80,9 +84,7 @@ pub struct AggregateSettings {
     #[serde(default = "lateness")]
     lateness: Interval,
     /// How to handle late events: count them (`keep`, the default), discard them (`drop`), or forward them to another sink
-    /// (`{ to: NAME }`). With the last two, an event of a tumbling window is late once its own container or file has passed the
-    /// window's end plus `lateness`, so that results do not depend on the speed of reading. `late.to` does not forward an event
-    /// that an overlapping window still counts.
+    /// (`{ to: NAME }`).
     #[serde(default)]
     late: LatePolicy,
     /// How long a container or file may be idle before windows close without waiting for it.
