@@ -22,7 +22,6 @@ pub mod kubernetes;
 mod lenient;
 pub mod listeners;
 pub mod liveness;
-pub mod log_rotation;
 pub mod mcp;
 pub mod mcp_detection;
 pub mod own_program;

@@ -26,7 +26,7 @@
 //! **The search for words** ([`block_search`]) rules out a block of raw text. It sees through escapes, colours, and
 //! wrapped or split lines, and `input/file_reader/read_plan.rs` adds whole records around each hit.
 //!
-//! **The search by time** (`input/file_reader/period_sweep.rs`) reads the times of all lines with [`raw_time_bounds`],
+//! **The search by time** (`input/file_reader/start_search.rs`) reads the times of all lines with [`raw_time_bounds`],
 //! and cuts off the ends of a log that have none of the period.
 //!
 //! **The search by count** (`input/backlog_limit.rs`) runs the stages over ever more of a log's end, in a file or through

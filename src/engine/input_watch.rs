@@ -15,7 +15,7 @@ mod tally;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use crate::event::{Batch, Field, Identity, NO_TIME, Row};
+use crate::event::{Batch, Cell, Column, Field, Identity, NO_TIME, Row};
 use crate::input::decode::UnwrappedPrefix;
 use crate::masking::mask_log_text;
 use crate::stages::watch::StepWatch;
@@ -258,6 +258,14 @@ fn is_header(text: &[u8]) -> bool {
         let mut cells = line.split(|byte| byte == sign);
         cells.clone().count() >= 3 && cells.all(is_name)
     })
+}
+
+/// The rows that have a value of their own for a field.
+fn cells_of(batch: &Batch, field: Field) -> &[(u32, Cell)] {
+    match batch.columns().iter().find(|(own, _)| *own == field) {
+        Some((_, Column::Sparse(cells))) => cells,
+        _ => &[],
+    }
 }
 
 /// The start of the first line, without secrets. An indented document's is only a brace, so the next lines follow it.

@@ -387,7 +387,7 @@ impl SinkWorker<'_> {
         }
         health.record_success();
         receipt.ack();
-        failpoint::point("after-settle");
+        failpoint::point("deliver-settled");
         drop(lease);
         self.shared.sinks[self.at].recycle(chunk);
         Ok(())

@@ -35,8 +35,8 @@ pub fn claim_pipeline_dirs(dir: &Path, plans: &mut [Plan]) -> Result<Vec<PathBuf
         homes.push(home);
     }
 
-    for plan in plans.iter() {
-        state_owner::report_left_states(dir, plan, &homes);
+    for (plan, home) in plans.iter().zip(&homes) {
+        state_owner::report_left_states(dir, plan, !has_checkpoint(home, &plan.name), &homes);
     }
     Ok(homes)
 }

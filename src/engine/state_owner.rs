@@ -18,7 +18,6 @@ use crate::telemetry::error_chain;
 use crate::wording::count;
 
 use super::StartError;
-use super::state_dir::has_checkpoint;
 
 const OWNER_FILE: &str = "owner.json";
 
@@ -153,11 +152,10 @@ pub(super) fn record(home: &Path, name: &str, plan: &Plan) -> Result<(), DataDir
 }
 
 /// Says how to adopt the states that may be an earlier life of the pipeline. `claimed` has the directories of this run.
-pub(super) fn report_left_states(dir: &Path, plan: &Plan, claimed: &[PathBuf]) {
+pub(super) fn report_left_states(dir: &Path, plan: &Plan, is_first_start: bool, claimed: &[PathBuf]) {
     let Some(claim) = &plan.claim else { return };
     let file = &claim.owner.file;
     let stem = Path::new(file).file_stem().unwrap_or_default().to_string_lossy();
-    let is_first_start = !has_checkpoint(&dir.join(&plan.name), &plan.name);
 
     for state in State::read_all(dir) {
         let was_own = state.belongs_to(file);

@@ -27,7 +27,6 @@ mod joined_log;
 mod json_array;
 mod known_paths;
 mod open_file;
-mod period_sweep;
 mod read_plan;
 mod replaced_mounts;
 mod resume;

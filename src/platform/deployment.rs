@@ -17,8 +17,10 @@ use crate::lexer::percent::percent_encode;
 use super::api_types::{ContainerDetails, ContainerSummary, PortBinding, PortSummary};
 use super::client::{Client, ClientError, MAX_LIST_BYTES};
 use super::events::ContainerEvent;
-use super::log_rotation::LogRotation;
 use super::replica::Replica;
+pub use log_rotation::LogRotation;
+
+mod log_rotation;
 
 /// Size limit for an inspect response.
 pub const MAX_INSPECT_BYTES: usize = 8 << 20;

@@ -402,7 +402,7 @@ fn kills_lose_and_double_no_element() {
     let pipeline = format!(
         "{SOURCE}\nstages: [ parse: auto, unnest: lists as list, unnest: list as n ]\nsinks: {{ out: {{ file: {{ path: out }} }} }}"
     );
-    for (round, point) in (0..).zip(["file-half-written", "file-written", "after-settle"]) {
+    for (round, point) in (0..).zip(["file-half-written", "file-written", "deliver-settled"]) {
         let firsts = (400 * round..400 * (round + 1)).step_by(4);
         append(
             &path,

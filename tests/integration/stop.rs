@@ -158,7 +158,7 @@ fn spool_is_tried_at_the_stop_and_named_if_that_fails() {
 fn last_message_counts_a_blocked_backlog_and_no_record_is_split() {
     const RECORDS: usize = 20_000;
     let (server, status) = destination(503);
-    let sinks = json!({ "out": { "http": { "url": server.url() } } });
+    let sinks = json!({ "out": { "http": { "url": server.url() }, "spool": false } });
     let sidecar = Sidecar::new(json!({ "shutdown": "2s", "memory": "1MiB", "sinks": sinks }));
     write_file(sidecar.0.path(), "app.log", CRASH.repeat(RECORDS));
     let process = sidecar.command().start();
@@ -212,7 +212,7 @@ fn final_stop_retries_until_the_destination_is_back() {
 
 #[test]
 fn final_stop_closes_windows_and_fails_for_dead_letters() {
-    let (server, _) = destination(400);
+    let (server, _) = destination(413);
     let count = json!([{ "aggregate": { "window": "1d", "fields": { "lines": "count(message)" } } }]);
     let sidecar = Sidecar::new(json!({
         "final_stop": { "quiet": "0s" },
@@ -251,9 +251,9 @@ fn final_stop_names_what_earlier_runs_have_left() {
             Sidecar::new(json!({ "sinks": { "web": { "http": { "url": server.url() }, "spool": true } } }));
         earlier.command().start().stop();
 
-        let sidecar = Sidecar::new(json!({ "final_stop": { "quiet": "0s" } }));
-        fs::rename(earlier.0.path().join("data"), sidecar.0.path().join("data")).unwrap();
-        let done = sidecar.command().start().stop().assert_code(3);
+        let edited = Sidecar::new(json!({ "final_stop": { "quiet": "0s" } }));
+        fs::rename(edited.0.path().join("pipeline.yaml"), earlier.0.path().join("pipeline.yaml")).unwrap();
+        let done = earlier.command().start().stop().assert_code(3);
         assert_eq!(number_before(&done.stderr, phrase), 2, "{}", done.stderr);
     }
 }

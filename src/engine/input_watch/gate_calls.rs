@@ -16,7 +16,7 @@ use crate::expr::operations::OperationKind;
 use crate::expr::{EvalScratch, Expr};
 use crate::text::human::blank_controls;
 
-use super::tally::cells_of;
+use super::cells_of;
 
 /// Further servers are judged together.
 const MAX_SERVERS: usize = 50_000;

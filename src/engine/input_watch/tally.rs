@@ -8,10 +8,10 @@ use super::doubt::{Doubt, Suspicion};
 use super::gate_calls::CallWatch;
 use super::gate_fields::FieldWatch;
 use super::level_evidence::LevelEvidence;
-use super::quote;
+use super::{cells_of, quote};
 use crate::event::field::is_about_calls;
 use crate::event::level::LevelScales;
-use crate::event::{Batch, Cell, Column, Field, NO_TIME, Nanos, Row, RowFlags, Value};
+use crate::event::{Batch, Field, NO_TIME, Nanos, Row, RowFlags, Value};
 use crate::expr::{EvalScratch, Expr};
 use crate::stages::filter::{Filter, FilterScratch};
 use crate::text::human::blank_controls;
@@ -287,14 +287,6 @@ fn could_meet(check: &Expr, doubt: Doubt, batch: &mut Batch, at: usize) -> bool 
     });
     batch.rows[at].level = own;
     could_match || levels.is_empty()
-}
-
-/// The rows that have a value of their own for a field.
-pub(super) fn cells_of(batch: &Batch, field: Field) -> &[(u32, Cell)] {
-    match batch.columns().iter().find(|(own, _)| *own == field) {
-        Some((_, Column::Sparse(cells))) => cells,
-        _ => &[],
-    }
 }
 
 fn field_of(name: &str) -> Field {

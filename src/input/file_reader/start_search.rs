@@ -11,7 +11,6 @@ use std::sync::Arc;
 use super::date_probes::date_orders;
 use super::joined_log::JoinedLog;
 use super::open_file::SNIFF_BYTES;
-use super::period_sweep::PeriodSweep;
 use super::text_file::TextFile;
 use super::unwritten_zeros;
 use crate::event::{Identity, NO_TIME, Nanos};
@@ -23,6 +22,9 @@ use crate::input::decode::{DEFAULT_LINE_LIMIT, Framing, PrefixLayout, has_late_p
 use crate::lexer::date_order::DateOrders;
 use crate::skipping::{Dependence, RecordNeed};
 use crate::telemetry::{Progress, TimeExtent};
+use period_sweep::PeriodSweep;
+
+mod period_sweep;
 
 /// The stage `period` gives at least this many records before a log's first time that time.
 const MAX_UNTIMED_HEAD: usize = 100;

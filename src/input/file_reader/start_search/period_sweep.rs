@@ -4,7 +4,7 @@
 //! * A block whose raw times are all outside the period is not parsed. A trial of `parse` judges any other.
 //! * A record without a time has the previous one's, so parsing continues until a record is outside the period.
 
-use super::start_search::{LogFormat, StartSearch};
+use super::{LogFormat, StartSearch};
 use crate::event::time::TimeReader;
 use crate::event::{NO_TIME, Nanos};
 use crate::input::decode::read_line;

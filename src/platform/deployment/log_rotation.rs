@@ -4,7 +4,7 @@
 //!   driver `local`.
 //! * Docker copies the daemon's log options into a container when it creates it, so the container's options are complete.
 
-use super::deployment::parse_size;
+use super::parse_size;
 
 /// The defaults of the driver `local`, from moby's `daemon/logger/local/local.go`.
 const LOCAL: LogRotation = LogRotation { file_bytes: 20 << 20, files: 5, is_compressed: true };
