@@ -165,8 +165,9 @@ fn events_wait_for_a_missing_destination_whatever_it_answers() {
 #[test]
 fn an_index_that_splunk_refuses_pauses_only_its_own_events() {
     let dir = test_dir();
-    let line =
-        |n: usize| format!("{}\n", json!({ "msg": "m", "team": if n % 2 == 0 { "red" } else { "blue" } }));
+    let line = |n: usize| {
+        format!("{}\n", json!({ "msg": "m", "team": if n.is_multiple_of(2) { "red" } else { "blue" } }))
+    };
     write_file(dir.path(), "in.log", String::from_iter((0..20).map(line)));
     let server =
         MockServer::start(|request| match request.lines().iter().position(|event| event["index"] == "red") {
