@@ -42,7 +42,7 @@ def command_line(binary: Path, case: Case) -> list[str]:
 
 def isolated_environment(home: str) -> dict[str, str]:
     no_engine = f"unix://{home}/no-engine"
-    return {"HOME": home, "TMPDIR": home, "TZ": "UTC", "DOCKER_HOST": no_engine, "CONTAINER_HOST": no_engine}
+    return {"AWS_EC2_METADATA_DISABLED": "true", "HOME": home, "TMPDIR": home, "TZ": "UTC", "DOCKER_HOST": no_engine, "CONTAINER_HOST": no_engine}
 
 
 def ask(binary: Path, case: Case, inputs: Path) -> Answer:
@@ -62,6 +62,7 @@ def ask(binary: Path, case: Case, inputs: Path) -> Answer:
 def ask_pipeline(binary: Path, case: Case, inputs: Path, environment: dict[str, str]) -> Answer:
     home = Path(environment["HOME"])
     port = free_port()
+    first_day = time.strftime("%Y-%m-%d", time.gmtime())
 
     with Capture() as capture:
         variables = {"CAPTURE": capture.url, "OUT": str(home / "out"), "OTLP_LISTEN": f"127.0.0.1:{port}"}
@@ -77,9 +78,12 @@ def ask_pipeline(binary: Path, case: Case, inputs: Path, environment: dict[str, 
     for path in home.glob("out/*.ndjson"):
         events[path.stem] = parse_lines(path.read_text())
 
-    if not case.has_stable_ids:
-        for record in chain.from_iterable(events.values()):
+    for record in chain.from_iterable(events.values()):
+        if not case.has_stable_ids:
             record["id"] = "…"
+        # A line without a time gets that of its reading.
+        if str(record.get("@timestamp", "")) >= first_day:
+            record["@timestamp"] = "now"
 
     # Requests overtake each other, and so do the partitions in a file.
     content: Record = {sink: sorted(records, key=delivery_order) for sink, records in events.items() if records}

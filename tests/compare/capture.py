@@ -61,7 +61,8 @@ class Handler(BaseHTTPRequestHandler):
                 self.server.series[sink].update(remote_write_samples(body))
             case _:
                 headers = {name.lower(): value for name, value in self.headers.items() if name.lower().startswith("x-")}
-                self.server.events[sink] += [json.loads(line) | headers for line in body.splitlines()]
+                records = json.loads(body) if body.startswith(b"[") else map(json.loads, body.splitlines())
+                self.server.events[sink] += [record | headers for record in records]
 
         self.respond(response)
 

@@ -138,7 +138,8 @@ def file_sink(name: str) -> str:
 
 
 def http_sink(name: str, kind: str, text: str) -> str:
-    settings = blocks(text, 3)
+    # A sign-in would ask other hosts, and `discards` depends on the clock.
+    settings = {key: lines for key, lines in blocks(text, 3).items() if key not in ("auth", "discards")}
     for key, value in HTTP_SINKS[kind].items():
         settings[key] = f"      {key}: {value.replace('SINK', name)}\n"
     return f"    {kind}:\n" + "".join(settings.values())
