@@ -229,7 +229,7 @@ fn failed_transaction_does_not_wait_for_its_unsent_records() {
         ", key: '{{message}}', compression: none, transactional_id: {topic}, librdkafka: {{ batch.num.messages: 2 }}"
     );
     let pipeline = to_kafka(dir.path(), &broker, &topic, &more);
-    let done = run(dir.path(), &pipeline).args(["--once"]).output().assert_code(0);
+    let done = run(dir.path(), &pipeline).args(["--once"]).output().assert_code(1);
     assert!(!done.stderr.contains("no response"), "{}", done.stderr);
     assert_exactly_once(&messages(&kafka::read(&broker, &topic, 200)), &wanted("line", 0..200));
 }

@@ -252,7 +252,8 @@ fn every_fault_has_its_test() {
     let page = fs::read_to_string(Path::new(ROOT).join("tests/README.md")).unwrap();
     let mut found = 0;
     for command in page.split('`').filter_map(|part| part.strip_prefix("tests/run ")) {
-        let (file, name) = command.split_once("::").unwrap();
+        let (file, name) = command.rsplit_once("::").unwrap();
+        let file = file.replace("::", "/");
         let tests = fs::read_to_string(Path::new(ROOT).join(format!("tests/integration/{file}.rs"))).unwrap();
         assert!(tests.contains(&format!("\nfn {name}")), "no test {name} in tests/integration/{file}.rs");
         found += 1;
