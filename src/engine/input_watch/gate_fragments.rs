@@ -1,5 +1,8 @@
 //! Counts the records of which a gate sees only a part, so that the rest may hold its match.
 
+use std::collections::BTreeSet;
+use std::sync::{Mutex, PoisonError};
+
 use crate::event::{Batch, Field, Identity, OutputStream, RowFlags};
 use crate::expr::Expr;
 use crate::telemetry::Counter;
@@ -12,19 +15,15 @@ pub(super) struct FragmentWatch {
     cut: Counter,
     /// Lines of a container's log that lack the engine's framing, as after a torn write.
     misframed: Counter,
+    /// The keys of the logs that have any. `parse` may hold such a line until a later batch.
+    misframed_logs: Mutex<BTreeSet<String>>,
     /// Records beyond the size limit, whose lost end may have something that the gate reads.
     truncated: Counter,
 }
 
 impl FragmentWatch {
     pub(super) fn observe(&self, batch: &Batch, gate: &Expr) {
-        // In other logs, a line without the usual prefix is ordinary text.
-        let has_engine_framing = || {
-            batch.partition.identity == Identity::Container
-                || batch.rows.iter().any(|row| row.stream != OutputStream::None)
-        };
-        let has_misframed = batch.counts.misframed > 0 && has_engine_framing();
-
+        let has_misframed = self.has_misframed_lines(batch);
         for at in batch.alive() {
             let row = &batch.rows[at];
             if row.flags.has(RowFlags::DAMAGED) {
@@ -37,6 +36,19 @@ impl FragmentWatch {
         }
     }
 
+    fn has_misframed_lines(&self, batch: &Batch) -> bool {
+        // In other logs, a line without the usual prefix is ordinary text.
+        let has_engine_framing = || {
+            batch.partition.identity == Identity::Container
+                || batch.rows.iter().any(|row| row.stream != OutputStream::None)
+        };
+        let mut logs = self.misframed_logs.lock().unwrap_or_else(PoisonError::into_inner);
+        if batch.counts.misframed > 0 && has_engine_framing() {
+            logs.insert(batch.partition.key.clone());
+        }
+        logs.contains(&batch.partition.key)
+    }
+
     /// The reasons why the gate may have missed a match, each with its remedy.
     pub(super) fn obstacles(&self) -> Vec<String> {
         let mut obstacles = Vec::new();
@@ -45,15 +57,12 @@ impl FragmentWatch {
         }
         if self.misframed.get() > 0 {
             let lines = count(self.misframed.get(), "damaged line");
-            obstacles.push(format!(
-                "a container's log has {lines}; check a later period, or select with --where 'exists(stream)'"
-            ));
+            obstacles.push(format!("a container's log has {lines}; check a period without them"));
         }
         if self.truncated.get() > 0 {
             let records = count(self.truncated.get(), "record");
-            obstacles.push(format!(
-                "the end of {records} is beyond the size limit; leave such records out with --exclude"
-            ));
+            obstacles
+                .push(format!("the end of {records} is beyond the size limit; check a period without them"));
         }
         obstacles
     }
