@@ -313,8 +313,9 @@ impl LogRequest {
     /// Checks the pipeline, and attaches the caller's own stage and sinks.
     pub fn check(self) -> Result<PlannedRead, LogReadError> {
         let listed = self.stage_list().len();
+        // A prefilter would hide the records that keep a gate from judging, and pass a damaged line for a whole one.
         let options =
-            CheckOptions { pushdown: !self.context.question.needs_all_records(), ..CheckOptions::default() };
+            CheckOptions { pushdown: self.context.question.check.is_none(), ..CheckOptions::default() };
         let checked = Plan::from_flags_in(&self.dir, self.command, &self.pipeline, self.flags, &options);
         let Some(mut plan) = checked.plan else {
             return Err(LogReadError::Invalid(Box::new(checked.report)));

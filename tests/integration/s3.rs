@@ -97,7 +97,7 @@ fn refused_credentials_delay_events_and_lose_none() {
     let process = store.sign_in(forwarder.follow(), "stranger").start();
     wait_until("the refusal", || process.stderr_so_far().contains("InvalidAccessKeyId"));
     wait_until("the spool", || spooled(&forwarder.dir.path().join("data")) == 100);
-    process.kill();
+    process.stop().assert_code(0);
     std::fs::write(forwarder.dir.path().join("app.log"), "").unwrap();
     store.sign_in(forwarder.once(), "key").output().assert_code(0);
     assert_eq!(count_distinct(&texts_below(&store, "").concat()), 100);

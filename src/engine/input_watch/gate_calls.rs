@@ -104,16 +104,12 @@ impl CallWatch {
         CallWatch { reads: reads.collect(), servers: Mutex::default() }
     }
 
-    pub(super) fn is_idle(&self) -> bool {
-        self.reads.is_empty()
-    }
-
     fn lock(&self) -> MutexGuard<'_, BTreeMap<Server, ServerSignals>> {
         self.servers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn observe(&self, batch: &Batch) {
-        if self.is_idle() {
+        if self.reads.is_empty() {
             return;
         }
 

@@ -76,10 +76,6 @@ impl FieldWatch {
         watch
     }
 
-    pub(super) fn is_idle(&self) -> bool {
-        self.names.is_empty()
-    }
-
     pub(super) fn observe(&self, batch: &Batch) {
         let mut names = None;
         for watched in self.names.iter().filter(|watched| !watched.is_found.load(Ordering::Relaxed)) {

@@ -5,8 +5,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::doubt::{Doubt, Suspicion};
-use super::gate_calls::CallWatch;
-use super::gate_fields::FieldWatch;
 use super::level_evidence::LevelEvidence;
 use super::{cells_of, quote};
 use crate::event::field::is_about_calls;
@@ -34,15 +32,6 @@ pub struct Question {
     pub filter: Option<WatchedFilter>,
     /// Whether the read has no end, so that each doubt is logged when it first arises.
     pub is_live: bool,
-}
-
-impl Question {
-    /// Whether the check can be judged only if no prefilter hides the records that fail it.
-    pub fn needs_all_records(&self) -> bool {
-        self.check
-            .as_ref()
-            .is_some_and(|check| !FieldWatch::new(check).is_idle() || !CallWatch::new(check).is_idle())
-    }
 }
 
 /// A filter that does not search all fields.
