@@ -73,7 +73,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 /// cannot be created, its documents are retried.
 ///
 /// `template: true` installs a template for the sink's own index names, which
-/// [displaces no other writer's](../operations.md#what-mcpp-deletes-or-changes). With `format: beats`, it maps text as
+/// [displaces no other writer's](destinations.md#index-templates). With `format: beats`, it maps text as
 /// keywords, like Filebeat's; any other template then takes precedence, and a missing permission is only a warning.
 #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]

@@ -67,7 +67,7 @@ pub const KIND: SinkKind = SinkKind {
 /// Sends events as JSON to an HTTP server. A 2xx response means stored. 408, 425, 429 and 5xx are retried, honouring
 /// `Retry-After`, as is a 409 for a retry that the server is still processing, for up to five minutes. 401, 403, 404,
 /// 415 and redirects pause delivery and are logged. After any other status, an event becomes a dead letter if the server
-/// stores others, and otherwise delivery [pauses](../operations.md#refusals) too.
+/// stores others, and otherwise delivery [pauses](../concepts/delivery.md#refusals) too.
 #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct HttpSettings {

@@ -76,7 +76,7 @@ impl OtlpSignal {
 
 /// Sends events as OpenTelemetry log records to a Collector or another OTLP receiver. Errors that OTLP defines as
 /// retryable, and any 5xx, are retried, honouring `Retry-After` or `RetryInfo`. A rejected request is halved to find the
-/// record [at fault](../operations.md#refusals), if there is one. A partial success does not identify the rejected records and must not
+/// record [at fault](../concepts/delivery.md#refusals), if there is one. A partial success does not identify the rejected records and must not
 /// be retried, so all records of that request become dead letters with that reason.
 ///
 /// With `signal: traces`, each finished tool call becomes one span, `tools/call NAME`, with OpenTelemetry's MCP
