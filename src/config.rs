@@ -6,6 +6,7 @@ pub mod document;
 pub mod expand;
 pub mod flag_sources;
 pub mod http_defaults;
+pub mod listen_address;
 pub mod pipeline_file;
 pub mod renewal;
 pub mod report;
@@ -23,6 +24,7 @@ pub mod variables;
 pub mod web;
 
 pub use diagnostic::Diags;
+pub use listen_address::ListenAddress;
 pub use settings::Settings;
 pub use units::{Interval, Size};
 

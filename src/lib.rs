@@ -16,7 +16,7 @@
 //! between a client and its server.
 //!
 //! **The base** imports from none of these: [`activity`], [`checkpoint`], [`config`], [`event`], [`lexer`], [`masking`],
-//! [`metrics`], [`net`], [`platform`], [`skipping`], [`sorting`], [`telemetry`], [`text`] and [`wording`].
+//! [`metrics`], [`net`], [`platform`], [`self_container`], [`skipping`], [`sorting`], [`telemetry`], [`text`] and [`wording`].
 //!
 //! The modules are public only for the project's binary, tests and benchmarks. They are not a library interface and may change
 //! in any release.
@@ -42,6 +42,7 @@ pub mod plan;
 pub mod platform;
 pub mod reading;
 pub mod relay;
+pub mod self_container;
 pub mod sinks;
 pub mod skipping;
 pub mod sorting;

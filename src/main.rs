@@ -30,8 +30,8 @@ use std::process::ExitCode;
 
 use mcpp::{
     activity, alerts, checkpoint, config, engine, engine_watch, event, expr, health, input, lexer, masking,
-    metrics, net, output, plan, platform, reading, relay, sinks, skipping, sorting, sources, stages,
-    telemetry, text, wording,
+    metrics, net, output, plan, platform, reading, relay, self_container, sinks, skipping, sorting, sources,
+    stages, telemetry, text, wording,
 };
 
 /// Empty outside a git checkout. It is not in the library, which every commit would otherwise recompile.

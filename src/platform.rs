@@ -32,7 +32,6 @@ pub mod replica;
 pub mod resource_usage;
 pub mod row_names;
 pub mod select;
-pub mod self_container;
 pub mod status_collector;
 pub mod tunnel;
 

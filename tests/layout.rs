@@ -27,7 +27,7 @@ const LAYERS: &[&[&str]] = &[
     &["checkpoint", "masking", "metrics", "platform", "text"],
     &["grammar", "net", "skipping"],
     &["event", "config"],
-    &["lexer", "sorting", "telemetry", "wording"],
+    &["lexer", "self_container", "sorting", "telemetry", "wording"],
 ];
 
 /// The modules beside the pipeline, each with the lowest module that may import it.

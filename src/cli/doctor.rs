@@ -24,10 +24,11 @@ use crate::fleet::evidence::{EvidenceSink, installation, installation_for, relay
 use crate::fleet::project_fix::is_service;
 use crate::platform::deployment::ContainerState;
 use crate::platform::select::Selection;
-use crate::platform::{Deployment, SharedBackend, compose, mcp_detection, self_container};
+use crate::platform::{Deployment, SharedBackend, compose, mcp_detection};
 use crate::reading::Layouts;
 use crate::reading::Period;
 use crate::reading::arguments::{Arguments, Subject};
+use crate::self_container;
 use crate::sorting::SharedSort as _;
 use crate::text::human;
 use report::{DoctorReport, to_output};

@@ -1,7 +1,9 @@
 //! `mcpp healthcheck`: queries the health of a running mcpp, for images without curl.
 
+use crate::config::ListenAddress;
 use crate::net::tasks;
 use crate::telemetry::error_chain;
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use clap::Args;
@@ -23,7 +25,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 pub struct HealthcheckArgs {
     /// Address of the API: `api: listen:` in the pipeline file.
     #[arg(long, value_name = "ADDRESS", default_value = "127.0.0.1:9600")]
-    pub api: String,
+    pub api: ListenAddress,
     /// Also fail if a source cannot read, or a sink has been failing for 30 s.
     #[arg(long)]
     pub ready: bool,
@@ -32,8 +34,15 @@ pub struct HealthcheckArgs {
 /// Returns 0 if mcpp is healthy; otherwise prints the reason and returns 1.
 pub fn run(args: &HealthcheckArgs) -> CommandResult {
     let path = if args.ready { "readyz" } else { "healthz" };
-    // A listener on all addresses may have only IPv4.
-    let url = format!("http://{}/{path}", args.api.replace("[::]", "127.0.0.1"));
+    let mut address = args
+        .api
+        .resolve()
+        .map_err(|error| fail(&format!("{error}; give --api the value of `api: listen:`")))?;
+    if address.ip().is_unspecified() {
+        // A listener on all addresses may have only IPv4.
+        address.set_ip(Ipv4Addr::LOCALHOST.into());
+    }
+    let url = format!("http://{address}/{path}");
     let runtime = engine_flags::runtime()?;
     let result = tasks::block_on(&runtime, async {
         let client = crate::config::http_defaults::plain_client(TIMEOUT)?;

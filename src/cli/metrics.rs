@@ -4,7 +4,7 @@
 //! * Unknown values are omitted: no series, no key, `–` in a table.
 
 use std::io::IsTerminal;
-use std::net::{SocketAddr, ToSocketAddrs};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use super::inputs::{InputFlags, InputReader, one_host};
 use super::run_report::report_watcher;
 use super::status::parse_interval;
 use super::{CommandResult, deployments, fail, print, print_notice, usage};
-use crate::config::units;
+use crate::config::ListenAddress;
 use crate::engine_watch::ProbeSettings;
 use crate::event::unix_now;
 use crate::exporter::Exporter;
@@ -72,8 +72,8 @@ pub struct MetricsArgs {
     /// Also request the tool list of each running deployment, like an MCP client; with --serve, every 30 seconds. Its session can break a server that has only one.
     #[arg(long)]
     pub probe: bool,
-    /// Serve metrics for Prometheus at http://ADDRESS/metrics; 0.0.0.0:8000 or :8000 listens on all interfaces.
-    #[arg(long, value_name = "ADDRESS", value_parser = parse_address, conflicts_with_all = ["until", "where_"])]
+    /// Serve metrics for Prometheus at http://ADDRESS/metrics; 8000 is loopback, and :8000 every interface.
+    #[arg(long, value_name = "ADDRESS", value_parser = ListenAddress::parse_flag, conflicts_with_all = ["until", "where_"])]
     pub serve: Option<SocketAddr>,
 }
 
@@ -223,43 +223,4 @@ async fn show(args: &MetricsArgs, period: Period) -> CommandResult {
         all
     });
     Ok(print(&text).max(calls.account.exit_code()))
-}
-
-/// Parses a listen address: an IP address or host name with a port, or a port alone.
-fn parse_address(text: &str) -> Result<SocketAddr, String> {
-    const HINT: &str = "use an address like 0.0.0.0:8000";
-    if let Some(address) = units::parse_listen(text) {
-        return Ok(address);
-    }
-    let has_host_and_port =
-        text.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok());
-    if !has_host_and_port {
-        return Err(format!("expected a host and port; {HINT}"));
-    }
-    let all = text.to_socket_addrs().map_err(|cause| format!("{cause}; {HINT}"))?;
-    let all: Vec<SocketAddr> = all.collect();
-    // Prefer IPv4: clients that use the name try both families, and literal addresses are mostly IPv4.
-    let first = all.iter().find(|address| address.is_ipv4()).or(all.first());
-    first.copied().ok_or_else(|| format!("this host has no address; {HINT}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn listen_address_accepts_ip_host_name_or_port() {
-        for (text, expected) in [
-            ("0.0.0.0:8000", "0.0.0.0:8000"),
-            (":8000", "0.0.0.0:8000"),
-            ("8000", "0.0.0.0:8000"),
-            ("localhost:18099", "127.0.0.1:18099"),
-            ("[::1]:8000", "[::1]:8000"),
-        ] {
-            assert_eq!(parse_address(text).unwrap().to_string(), expected, "{text}");
-        }
-        for text in ["", ":", "localhost", "127.0.0.1", "70000", ":x", "a:70000"] {
-            assert!(parse_address(text).unwrap_err().contains("like 0.0.0.0:8000"), "{text}");
-        }
-    }
 }

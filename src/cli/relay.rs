@@ -9,7 +9,7 @@ use hyper::http::uri::Authority;
 use ipnet::IpNet;
 
 use super::{CommandError, CommandResult};
-use crate::config::units;
+use crate::config::{ListenAddress, units};
 use crate::relay::proxy::{HostRewrite, ProxyOptions, Upstream};
 use crate::relay::{self, LogOptions, RelayError};
 
@@ -71,8 +71,8 @@ pub struct WrapArgs {
 #[derive(Clone, Debug, Args)]
 #[command(after_help = PROXY_EXAMPLES)]
 pub struct ProxyArgs {
-    /// Accept clients on this address. A port alone means all interfaces.
-    #[arg(long, value_name = "ADDRESS", value_parser = parse_listen)]
+    /// Accept clients on this address; 9000 is loopback, and :9000 every interface.
+    #[arg(long, value_name = "ADDRESS", value_parser = ListenAddress::parse_flag)]
     listen: SocketAddr,
     /// Forward to the server at this URL. Requests keep their own path. The host 0.0.0.0 means this machine,
     /// at the address that the client has reached.
@@ -93,11 +93,6 @@ pub struct ProxyArgs {
     /// Start the server with this program and arguments, and exit when it does.
     #[arg(value_name = "COMMAND", last = true)]
     command: Vec<OsString>,
-}
-
-fn parse_listen(text: &str) -> Result<SocketAddr, String> {
-    units::parse_listen(&text.replacen("localhost:", "127.0.0.1:", 1))
-        .ok_or_else(|| "expected an address such as 0.0.0.0:9000".to_owned())
 }
 
 fn parse_network(text: &str) -> Result<IpNet, String> {

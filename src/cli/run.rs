@@ -11,6 +11,7 @@ use super::{
     BAD_FILE, CommandError, CommandResult, DONE, UNDELIVERED, check, diagnostics, print_notice,
     required_data_dir,
 };
+use crate::config::ListenAddress;
 use crate::config::source_files::SourceFile;
 use crate::plan::{self, CheckedPipeline, PipelineText, Plan};
 use crate::stages::watch::remove_guesses;
@@ -53,7 +54,7 @@ pub struct RunArgs {
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
     /// Serve /healthz, /readyz and /metrics on this address, overriding `api:` in the files.
-    #[arg(long, value_name = "ADDRESS")]
+    #[arg(long, value_name = "ADDRESS", value_parser = ListenAddress::parse_flag)]
     pub api: Option<SocketAddr>,
     /// Exit with 1 after a signal too, if records were lost or became dead letters.
     #[arg(long)]

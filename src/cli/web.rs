@@ -9,7 +9,7 @@ use hyper::http::uri::Authority;
 use tokio::sync::watch;
 
 use super::{CommandError, CommandResult, DONE, FAILED, engine_flags, fail, print_notice, signals, usage};
-use crate::config::units::parse_listen;
+use crate::config::ListenAddress;
 use crate::config::web::Permission;
 use crate::fleet::snapshot::scope::FleetScope;
 use crate::net::http_server::stopped;
@@ -36,11 +36,8 @@ pub(super) struct WebFlags {
     insecure: bool,
 }
 
-fn parse_address(text: &str) -> Result<SocketAddr, &'static str> {
-    let port = || Some(SocketAddr::new(WebConfig::default().listen.ip(), text.parse().ok()?));
-    port()
-        .or_else(|| parse_listen(text))
-        .ok_or("write an address such as 127.0.0.1:8090, and targets or files before --web")
+fn parse_address(text: &str) -> Result<SocketAddr, String> {
+    ListenAddress::parse_flag(text).map_err(|why| format!("{why}; put targets or files before --web"))
 }
 
 impl WebFlags {

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use super::document::{Node, NodeValue};
+use super::listen_address::ListenAddress;
 use super::test_cases::TestCase;
 use super::toggle::Toggle;
 use super::validate::Validator;
@@ -118,9 +119,9 @@ pub enum AlertsSection {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ApiSettings {
-    /// Address and port, such as `127.0.0.1:9600`, or `0.0.0.0:9600` for all interfaces. The endpoint has no
+    /// Where to listen: `9600` for loopback, `:9600` for every interface, or an address with a port. The endpoint has no
     /// authentication and exposes no secrets.
-    pub listen: String,
+    pub listen: ListenAddress,
 }
 
 /// A source, stage or sink of a file.

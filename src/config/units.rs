@@ -3,7 +3,7 @@
 //! A quantity always has a unit: in the pipeline file, in expressions and on the command line.
 
 use std::fmt;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::IpAddr;
 use std::time::Duration;
 
 use chrono::{DateTime, Local, NaiveDate, NaiveDateTime, NaiveTime, TimeZone, Utc};
@@ -148,13 +148,6 @@ pub fn parse_duration_nanos(text: &str) -> Option<u64> {
             return Some(total);
         }
     }
-}
-
-/// Parses a listen address. A port alone, or `:9598`, means all interfaces.
-pub fn parse_listen(text: &str) -> Option<SocketAddr> {
-    let text = text.trim();
-    let port = text.strip_prefix(':').unwrap_or(text).parse::<u16>();
-    port.map(|port| (Ipv4Addr::UNSPECIFIED, port).into()).or_else(|_| text.parse()).ok()
 }
 
 /// Parses a network such as `10.0.0.0/8`, or a single address.

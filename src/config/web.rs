@@ -3,14 +3,15 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::ListenAddress;
 use super::server_tls::ServerTlsSettings;
 
 /// The dashboard in the browser.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields, default)]
 pub struct WebSettings {
-    /// Address and port. Default: `127.0.0.1:8090`. Any other than loopback needs `tls`, `trusted_proxies` or `insecure`.
-    pub listen: Option<String>,
+    /// Where to listen: a port for loopback, or an address with a port. Default: `127.0.0.1:8090`. Any other than loopback needs `tls`, `trusted_proxies` or `insecure`.
+    pub listen: Option<ListenAddress>,
     /// The page's address as users open it, such as `https://ops.example.com/mcpp/`. Notifications link to it.
     pub url: Option<String>,
     /// The name of the `file` sink whose files are the history. Default: the containers' own logs.

@@ -23,7 +23,7 @@ use super::{DynDecoder, RunMode, Shutdown, Source, SourceError, SourceSender};
 use crate::checkpoint::AckNotifier;
 use crate::config::renewal::Renewable;
 use crate::config::units::{Interval, Size};
-use crate::config::{Diags, Settings};
+use crate::config::{Diags, ListenAddress, Settings};
 use crate::event::{BoxFuture, PartitionId, Schema};
 use crate::net::http_server::ServerResponse;
 
@@ -97,8 +97,8 @@ pub struct BodyLines {
 /// The settings that these sources share.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 pub struct ReceiverSettings {
-    /// Address and port to listen on, such as `127.0.0.1:8686` or `[::]:4317`.
-    pub listen: String,
+    /// Where to listen: `8686` for loopback, `:8686` for every interface, or an address with a port.
+    pub listen: ListenAddress,
     /// Token that clients must send as `Authorization: Bearer TOKEN`. Prefer `${file:/run/secrets/token}` to a literal
     /// value.
     pub token: Option<String>,

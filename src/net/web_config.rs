@@ -63,8 +63,8 @@ impl WebConfig {
     /// Checks the value of `web:`. The result is usable only if no error was reported.
     pub fn build(settings: WebSettings, given: &Settings<'_>, diags: &mut Diags) -> WebConfig {
         let tls = settings.tls.as_ref().and_then(|_| server_tls::acceptor(&given.at(&["tls"]), diags));
+        let listen = settings.listen.and_then(|listen| listen.check(given.range_at(&["listen"]), diags));
         let mut values = Values { given, diags };
-        let listen = values.parse("listen", settings.listen, units::parse_listen, "127.0.0.1:8090").pop();
         let config = WebConfig {
             listen: listen.unwrap_or(WebConfig::default().listen),
             url: values.parse("url", settings.url, parse_url, "https://ops.example.com/mcpp/").pop(),

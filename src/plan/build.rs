@@ -484,15 +484,7 @@ impl PlanBuilder<'_> {
                 help,
             );
         }
-        let api = given.api.as_ref().and_then(|api| {
-            let parsed = units::parse_listen(&api.listen);
-            if parsed.is_none() {
-                let help = Some("use an address and a port, such as 127.0.0.1:9600".into());
-                let message = format!("`{}` is not a valid listen address", api.listen);
-                self.diags.error(shape.location_of("api"), message, "invalid address", help);
-            }
-            parsed
-        });
+        let api = given.api.as_ref().and_then(|api| api.listen.check(shape.location_of("api"), self.diags));
         let shutdown = given.shutdown.map_or(default.shutdown, |time| time.0);
         RunSettings {
             api,

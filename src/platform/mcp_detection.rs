@@ -6,9 +6,10 @@ use futures_util::{StreamExt as _, stream};
 
 use super::client::{Client, ReadTimeout};
 use super::deployment::{ContainerState, Deployment};
-use super::{select, self_container};
+use super::select;
 use crate::event::compose::without_project;
 use crate::lexer::percent::percent_encode;
+use crate::self_container;
 
 /// Log lines to scan.
 const LINES: usize = 50;

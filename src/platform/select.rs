@@ -15,8 +15,9 @@ use std::fmt;
 
 use crate::config::suggest;
 
+use super::compose;
 use super::deployment::{ContainerState, Deployment, TEMPLATE, proxied_by};
-use super::{compose, self_container};
+use crate::self_container;
 
 mod labels;
 mod unmatched;

@@ -13,8 +13,7 @@ use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::config::units;
-use crate::config::{Diags, Settings};
+use crate::config::{Diags, ListenAddress, Settings};
 use crate::event::BoxFuture;
 use crate::metrics::{ExpositionFormat, MetricsSnapshot};
 use crate::net::tasks;
@@ -40,15 +39,15 @@ pub const KIND: SinkKind = SinkKind {
 #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct PrometheusSettings {
-    /// Address and port to listen on; `0.0.0.0:9598` for all interfaces. There is no authentication.
-    pub listen: String,
+    /// Where to listen: `9598` for loopback, `:9598` for every interface, or an address with a port. There is no authentication.
+    pub listen: ListenAddress,
     /// URL path of the metrics.
     pub path: String,
 }
 
 impl Default for PrometheusSettings {
     fn default() -> Self {
-        PrometheusSettings { listen: "127.0.0.1:9598".to_owned(), path: "/metrics".to_owned() }
+        PrometheusSettings { listen: "127.0.0.1:9598".into(), path: "/metrics".to_owned() }
     }
 }
 
@@ -59,12 +58,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         diags.error(given.range_at(&["path"]), format!("`{path}` is not a valid URL path"), "this", help);
         return None;
     }
-    let Some(listen) = units::parse_listen(&listen) else {
-        let help = Some("write an address and a port, such as 127.0.0.1:9598".into());
-        let message = format!("`{listen}` is not a valid listen address");
-        diags.error(given.range_at(&["listen"]), message, "this", help);
-        return None;
-    };
+    let listen = listen.check(given.range_at(&["listen"]), diags)?;
     let page = Arc::new(ScrapePage { path, last: Mutex::default() });
     Some(AnySink::Metrics(Box::new(Prometheus { listen, page, server: Mutex::default() })))
 }

@@ -18,7 +18,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
 use crate::checkpoint::AckNotifier;
 use crate::config::units::{Interval, Size};
-use crate::config::{Diags, Settings};
+use crate::config::{Diags, ListenAddress, Settings};
 use crate::event::BoxFuture;
 use crate::input::path_patterns::{longest, validate_line_limit};
 use crate::input::receiver::{
@@ -66,9 +66,9 @@ pub const KIND: SourceKind = SourceKind {
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BeatsSettings {
-    /// Address and port to listen on, such as `[::]:5044` for every interface.
+    /// Where to listen: `5044` for loopback, `:5044` for every interface, or an address with a port.
     #[serde(default = "listen")]
-    pub listen: String,
+    pub listen: ListenAddress,
     /// Accept only TLS connections.
     pub tls: Option<ServerTlsSettings>,
     /// How much of a batch is held at once, both before and after decompression. A larger event is truncated, marked and counted.
@@ -82,8 +82,8 @@ pub struct BeatsSettings {
     pub longest_line: Size,
 }
 
-fn listen() -> String {
-    "127.0.0.1:5044".to_owned()
+fn listen() -> ListenAddress {
+    "127.0.0.1:5044".into()
 }
 
 /// The ids of a larger batch depend on it.

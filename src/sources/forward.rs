@@ -13,7 +13,7 @@ use serde::Deserialize;
 
 use crate::config::renewal::Renewable;
 use crate::config::units::{Interval, Size};
-use crate::config::{Diags, Settings};
+use crate::config::{Diags, ListenAddress, Settings};
 use crate::input::path_patterns::{longest, validate_line_limit};
 use crate::input::receiver::{Listener, ServerTlsSettings, StreamServer};
 use crate::input::{Source, SourceKind};
@@ -65,9 +65,9 @@ pub const KIND: SourceKind = SourceKind {
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ForwardSettings {
-    /// Address and port to listen on, such as `[::]:24224` for every interface.
+    /// Where to listen: `24224` for loopback, `:24224` for every interface, or an address with a port.
     #[serde(default = "listen")]
-    pub listen: String,
+    pub listen: ListenAddress,
     /// Key that authenticates clients. Docker's driver does not support it. Prefer `${file:/run/secrets/key}` to a
     /// literal value.
     pub shared_key: Option<String>,
@@ -84,8 +84,8 @@ pub struct ForwardSettings {
     pub longest_line: Size,
 }
 
-fn listen() -> String {
-    "127.0.0.1:24224".to_owned()
+fn listen() -> ListenAddress {
+    "127.0.0.1:24224".into()
 }
 
 /// Fluentd's chunks in memory have up to 8 MiB, and Fluent Bit's about 2.

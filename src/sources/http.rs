@@ -92,7 +92,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
         return None;
     }
     let protocol = LineProtocol {
-        listen: settings.receiver.listen.clone(),
+        listen: settings.receiver.listen.to_string(),
         path: settings.path,
         deployment: settings.deployment,
         max_line_bytes: longest?,

@@ -104,7 +104,7 @@ fn timeout() -> Interval {
 
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
     let OtlpSourceSettings { receiver, max_body, timeout } = given.read(diags)?;
-    let protocol = ExportProtocol { listen: receiver.listen.clone() };
+    let protocol = ExportProtocol { listen: receiver.listen.to_string() };
     receiver.build(Arc::new(protocol), max_body, timeout, given, diags)
 }
 

@@ -9,7 +9,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::config::units::{Interval, Size};
-use crate::config::{Diags, Settings};
+use crate::config::{Diags, ListenAddress, Settings};
 use crate::event::time_resolution::DefaultZone;
 use crate::event::{BoxFuture, Schema};
 use crate::input::path_patterns::{longest, validate_line_limit};
@@ -58,9 +58,9 @@ pub const KIND: SourceKind = SourceKind {
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SyslogSettings {
-    /// Address and port to listen on, such as `[::]:514` for every interface.
+    /// Where to listen: `514` for loopback, `:514` for every interface, or an address with a port.
     #[serde(default = "listen")]
-    pub listen: String,
+    pub listen: ListenAddress,
     /// Listen for only this protocol. Default: both.
     pub protocol: Option<Transport>,
     /// Accept only TLS connections, and no UDP.
@@ -85,8 +85,8 @@ pub enum Transport {
     Tcp,
 }
 
-fn listen() -> String {
-    "127.0.0.1:5514".to_owned()
+fn listen() -> ListenAddress {
+    "127.0.0.1:5514".into()
 }
 
 fn timeout() -> Interval {

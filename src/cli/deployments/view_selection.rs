@@ -6,7 +6,8 @@ use crate::cli::{CommandError, print_notice};
 use crate::platform::deployment::ContainerState;
 use crate::platform::inferred_selection::InferredSelection;
 use crate::platform::select::{ResolvedSelection, Selection, is_mcp};
-use crate::platform::{Deployment, compose, self_container};
+use crate::platform::{Deployment, compose};
+use crate::self_container;
 use crate::text::human::blank_controls;
 use crate::wording::{count, shell_word};
 

@@ -4,10 +4,11 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use crate::self_container;
+
 /// Returns a warning if the data directory is on the writable layer.
 pub(super) fn warning(data_dir: &Path) -> Option<String> {
-    let inside = ["/.dockerenv", "/run/.containerenv"].iter().any(|mark| Path::new(mark).exists());
-    if !inside {
+    if !self_container::has_engine_mark() {
         return None;
     }
     // A directory that does not exist yet will be on its nearest ancestor's device.

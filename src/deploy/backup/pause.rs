@@ -11,7 +11,7 @@ use crate::deploy::transaction::Transaction;
 use crate::deploy::{DeployError, Deployer};
 use crate::platform::deployment::ContainerState;
 use crate::platform::group::{GroupStatus, managed_groups};
-use crate::platform::self_container;
+use crate::self_container;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 

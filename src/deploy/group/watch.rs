@@ -17,7 +17,8 @@ use crate::deploy::{DeployError, Deployer};
 use crate::platform::group::{GroupState, Role, balancer_name};
 use crate::platform::mcp::McpError;
 use crate::platform::probe::{ProbeError, Prober};
-use crate::platform::{ClientError, Deployment, self_container};
+use crate::platform::{ClientError, Deployment};
+use crate::self_container;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -65,7 +66,7 @@ impl Deployer {
         }
         let prober = Prober::for_engine(&self.client, PROBE_TIMEOUT)
             .map_err(|error| DeployError::Failed(error.to_string()))?;
-        let has_route = self.client.address().is_local() && !self_container::is_inside();
+        let has_route = self.client.address().is_local() && !self_container::has_engine_mark();
         loop {
             let error = match prober.list_tools(&balancer, None).await {
                 Ok((url, listing)) => {

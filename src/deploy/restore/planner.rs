@@ -16,7 +16,7 @@ use crate::deploy::plan::{DataRestore, Plan};
 use crate::deploy::spec::{ContainerSpec, MountSource, Readiness, text};
 use crate::deploy::{DeployError, Deployer, secrets};
 use crate::platform::group::{SLOT, balancer_name};
-use crate::platform::self_container;
+use crate::self_container;
 use crate::sorting::IntoMap as _;
 
 /// The time in the names of replaced data.

@@ -8,8 +8,8 @@ use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 
 use crate::config::server_tls::ServerTlsSettings;
-use crate::config::units::{self, Size};
-use crate::config::{Diags, Settings};
+use crate::config::units::Size;
+use crate::config::{Diags, ListenAddress, Settings};
 use crate::input::{RunMode, SourceError, SourceSender};
 use crate::net::server_tls;
 
@@ -28,18 +28,13 @@ pub struct Listener {
 impl Listener {
     /// Validates the settings and loads the certificate. Errors point to their location in `given`.
     pub fn build(
-        listen: &str,
+        listen: &ListenAddress,
         tls: Option<&ServerTlsSettings>,
         max_body: Size,
         given: &Settings<'_>,
         diags: &mut Diags,
     ) -> Option<Listener> {
-        let address = units::parse_listen(listen);
-        if address.is_none() {
-            let help = Some("write an address and a port, such as 127.0.0.1:8686".to_owned());
-            let message = format!("`{listen}` is not a valid listen address");
-            diags.error(given.range_at(&["listen"]), message, "this", help);
-        }
+        let address = listen.check(given.range_at(&["listen"]), diags);
         let max_body = usize::try_from(max_body.0).unwrap_or(usize::MAX);
         if !(1..=256 << 20).contains(&max_body) {
             let help = Some("use a size up to 256MiB".to_owned());
@@ -50,7 +45,7 @@ impl Listener {
             Some(_) => Some(server_tls::acceptor(&given.at(&["tls"]), diags)?),
             None => None,
         };
-        Some(Listener { name: listen.to_owned(), address: address?, tls, max_body })
+        Some(Listener { name: listen.to_string(), address: address?, tls, max_body })
     }
 
     /// Starts to listen for the source `kind`, unless this is a one-off run.

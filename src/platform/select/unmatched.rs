@@ -4,7 +4,8 @@ use std::cmp::Reverse;
 use std::fmt;
 
 use super::{ContainerState, Deployment, ResolvedSelection, Selection};
-use crate::platform::{compose, self_container};
+use crate::platform::compose;
+use crate::self_container;
 use crate::sorting::SharedSort as _;
 
 /// Maximum number of running containers listed in the warning.

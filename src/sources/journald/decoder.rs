@@ -19,7 +19,7 @@ use crate::event::{
 use crate::input::Decoder;
 use crate::input::decode::partial_lines::{PartialLines, SourceRecord};
 use crate::input::receiver::relayed_lines::to_name;
-use crate::platform::self_container;
+use crate::self_container;
 use crate::sources::container_files::container_origin;
 
 /// The starts of the names that number or time an entry. They differ between the lines of one record, and are not kept.

@@ -1,4 +1,4 @@
-//! Identifies this process's own container, so that mcpp never reads its own output.
+//! Identifies this process's own container, so that mcpp never reads its own output, nor listens where no client can connect.
 
 use std::path::Path;
 use std::sync::OnceLock;
@@ -18,7 +18,7 @@ impl SelfContainer {
             &read("/proc/self/mountinfo"),
             &read("/proc/self/cgroup"),
             &read("/etc/hostname"),
-            is_inside(),
+            has_engine_mark(),
         )
     }
 
@@ -44,15 +44,24 @@ fn is_full_id(text: &str) -> bool {
     text.len() == 64 && text.bytes().all(|b| b.is_ascii_hexdigit())
 }
 
-/// Whether this process runs in a container.
-pub fn is_inside() -> bool {
+/// Whether the root directory is that of a container. A virtual machine that was made from one has the mark too.
+pub fn has_engine_mark() -> bool {
     ["/.dockerenv", "/run/.containerenv"].iter().any(|path| Path::new(path).exists())
+}
+
+fn own() -> &'static SelfContainer {
+    static OWN: OnceLock<SelfContainer> = OnceLock::new();
+    OWN.get_or_init(SelfContainer::detect)
+}
+
+/// Whether a container engine or Kubernetes runs this process. Unlike [`has_engine_mark`], it needs evidence that no image carries.
+pub fn is_contained() -> bool {
+    own().id.is_some() || std::env::var_os("KUBERNETES_SERVICE_HOST").is_some()
 }
 
 /// Whether a full id belongs to this process's container.
 pub fn is_own(id: &str) -> bool {
-    static OWN: OnceLock<SelfContainer> = OnceLock::new();
-    OWN.get_or_init(SelfContainer::detect).matches(id)
+    own().matches(id)
 }
 
 #[cfg(test)]
