@@ -1,6 +1,6 @@
 //! `mcpp deploy`: starts a server or a group from a template or an image, or renders it as a file.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -103,7 +103,7 @@ pub struct DeployArgs {
     /// Set a label of the container; repeatable.
     #[arg(long, short, value_name = "KEY=VALUE", value_parser = parse_label)]
     label: Vec<(String, String)>,
-    /// Publish the port on this address of the host. Default: the group's, else 0.0.0.0.
+    /// Publish the port on this address of the host; 0.0.0.0 is every interface. Default: the group's, else 127.0.0.1.
     #[arg(long = "host", value_name = "IP", value_parser = parse_address)]
     address: Option<IpAddr>,
     /// Publish the server on this port. PORT:INSIDE also names the port on which it listens. Default: the group's,
@@ -357,11 +357,10 @@ impl DeployArgs {
             labels: self.label.clone(),
             networks: self.network.clone(),
             allows_unhealthy: self.group.force,
-            address: self
-                .address
-                .map(|address| address.to_string())
-                .filter(|address| address != "0.0.0.0")
-                .unwrap_or_default(),
+            directory_name: None,
+            address: self.address.map(|address| {
+                if address == Ipv4Addr::UNSPECIFIED { String::new() } else { address.to_string() }
+            }),
             port: self.port.map(|(host, _)| host),
             container_port: self.port.and_then(|(_, inside)| inside),
             transport: self.transport.clone(),
@@ -425,7 +424,6 @@ impl DeployArgs {
         Ok(Some(GroupRequest {
             name: check_name(colour.unwrap_or(name)).map_err(|why| usage(&why))?,
             strategy,
-            has_address: self.address.is_some(),
             balancer_image: balancer_image(),
             is_exclusive: self.group.strategy.as_ref().map(|strategy| strategy == "recreate"),
             inherits: !self.group.reset,

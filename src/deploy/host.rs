@@ -40,18 +40,29 @@ impl Host {
         Ok(Host { is_local: is_local && (home == own_home || home.is_dir()), home, own_home })
     }
 
-    /// The directories that the platform mounts in every deployment, with their paths inside.
+    /// The directories that the platform mounts in every deployment of a template, with their paths inside.
     pub(super) fn shared_mounts(&self) -> [(PathBuf, &'static str); 2] {
         [(self.home.join("mcp-data"), "/data"), (self.logs_dir(), "/logs")]
+    }
+
+    /// The directories of one deployment from a bare image, with their paths inside. No shared mount contains them.
+    pub(super) fn own_mounts(&self, name: &str) -> [(PathBuf, &'static str); 2] {
+        let own = self.deployments_dir().join(name);
+        [(own.join("data"), "/data"), (own.join("logs"), "/logs")]
+    }
+
+    fn deployments_dir(&self) -> PathBuf {
+        self.home.join(".mcp/deployments")
     }
 
     pub(super) fn logs_dir(&self) -> PathBuf {
         self.home.join(".mcp/logs")
     }
 
-    /// Whether a path is one of [`Host::shared_mounts`] or below one. Such a directory is created if it is missing.
+    /// Whether a path is one of [`Host::shared_mounts`] or [`Host::own_mounts`], or below one. Such a directory is created if it is missing.
     pub(super) fn is_managed(&self, path: &Path) -> bool {
-        self.shared_mounts().iter().any(|(dir, _)| path.starts_with(dir))
+        path.starts_with(self.deployments_dir())
+            || self.shared_mounts().iter().any(|(dir, _)| path.starts_with(dir))
     }
 
     /// Whether a path holds more than a deployment's data, so that it is neither backed up nor replaced.

@@ -1,6 +1,7 @@
 //! Plans a single deployment from a template and flags.
 //!
-//! It starts from the previous version, or else from the platform's labels, network, mounts and variables.
+//! It starts from the previous version, or else from the platform's labels, network and variables. A new deployment is
+//! published on loopback. A template gets the platform's shared directories, and a bare image its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,6 +33,9 @@ use crate::platform::probe;
 /// The port inside the container if nothing names one.
 const DEFAULT_PORT: u16 = 8080;
 
+/// The published address if nothing names one. Few MCP servers have a sign-in.
+const DEFAULT_ADDRESS: &str = "127.0.0.1";
+
 /// The transports of an image or template that lists none.
 const TRANSPORTS: [&str; 3] = ["http", "streamable-http", "sse"];
 
@@ -58,8 +62,10 @@ pub struct DeployRequest {
     pub user: Option<String>,
     /// Further labels.
     pub labels: Vec<(String, String)>,
-    /// The address on which ports are published; empty for all.
-    pub address: String,
+    /// The name of a bare image's directory, in place of the container's.
+    pub directory_name: Option<String>,
+    /// The address on which ports are published, in place of loopback; empty for all.
+    pub address: Option<String>,
     /// The published port.
     pub port: Option<u16>,
     /// The port on which the server listens, in place of the template's.
@@ -122,10 +128,12 @@ impl Deployer {
         let image = ImageFacts { is_present: described.is_some(), exposed_port };
         let mut plan =
             request.to_plan(reference, &image, &EngineState::read(&self.client).await?, &self.host)?;
-        let is_open = plan.containers.iter().flat_map(|one| &one.ports).any(|port| port.address.is_empty());
-        if is_open && request.balancer_replaces.is_none() {
-            plan.notes
-                .push("the port is published on all addresses; --host 127.0.0.1 keeps it local".to_owned());
+        let is_published = request.port != Some(0);
+        if is_published && request.address.is_none() && !self.client.address().is_local() {
+            plan.notes.push(format!(
+                "the port is published on {DEFAULT_ADDRESS} of the engine's machine, so only programs there reach it; \
+                 --host 0.0.0.0 opens it to the network"
+            ));
         }
         Ok(plan)
     }
@@ -288,7 +296,8 @@ impl DeployRequest {
         self.set_own_variables(&mut spec, transport, &mut plan);
         spec.settings.extend(self.user.iter().map(|user| ("User".to_owned(), json!(user))));
 
-        spec.mounts = self.choose_mounts(self.inherited_mounts(&given), &mounts, host, &mut problems);
+        spec.mounts =
+            self.choose_mounts(&spec.name, self.inherited_mounts(&given), &mounts, host, &mut problems);
         let volumes = spec.mounts.iter().filter_map(|mount| mount.source.volume_name());
         let missing = volumes.filter(|name| !state.volumes.contains(*name));
         plan.notes.extend(missing.map(|name| format!("the volume {name} is new, and starts empty")));
@@ -540,7 +549,7 @@ impl DeployRequest {
             .unwrap_or(DEFAULT_PORT);
         pairs.insert(0, (self.port.or(listed.map(|(host, _)| host)).unwrap_or(inside), inside));
         let to_spec = |(host_port, container_port)| PortSpec {
-            address: self.address.clone(),
+            address: self.address.as_deref().unwrap_or(DEFAULT_ADDRESS).to_owned(),
             host_port,
             container_port,
             protocol: "tcp".into(),
@@ -548,16 +557,22 @@ impl DeployRequest {
         Ok(pairs.into_iter().map(to_spec).collect())
     }
 
-    /// The mounts of the previous version or else the platform's, then the template's, the settings' and `--volumes`. A
+    /// The mounts of the previous version or else the default ones, then the template's, the settings' and `--volumes`. A
     /// given one replaces one with its target.
     fn choose_mounts(
         &self,
+        container: &str,
         inherited: Vec<MountSpec>,
         of_settings: &[(String, String)],
         host: &Host,
         problems: &mut Vec<String>,
     ) -> Vec<MountSpec> {
-        let mut all = Vec::from(host.shared_mounts().map(|(path, target)| (path, target.to_owned())));
+        let directories = if self.is_bare_image {
+            host.own_mounts(self.directory_name.as_deref().unwrap_or(container))
+        } else {
+            host.shared_mounts()
+        };
+        let mut all = Vec::from(directories.map(|(path, target)| (path, target.to_owned())));
         let data = all[0].0.clone();
         if self.previous.is_some() {
             all.clear();

@@ -62,7 +62,12 @@ pub fn render(
     host: &Host,
     drain: Duration,
 ) -> Result<Rendered, DeployError> {
-    let request = &DeployRequest { network: compose::DEFAULT_NETWORK.to_owned(), ..request.clone() };
+    let name = request.name.as_ref().unwrap_or(&request.template_name);
+    let request = &DeployRequest {
+        network: compose::DEFAULT_NETWORK.to_owned(),
+        directory_name: Some(name.clone()),
+        ..request.clone()
+    };
     let mut plan = request.to_portable_plan(host)?;
     let mut server = plan.containers.remove(0);
     let (instances, policy) = match group.map(|group| &group.strategy) {
@@ -90,7 +95,6 @@ pub fn render(
     let (secrets, plain): (BTreeMap<_, _>, _) = server.variables.into_iter().partition(is_secret);
     server.variables = plain;
     let (template, secrets) = (&request.template_name, secrets.into_keys().collect());
-    let name = request.name.as_ref().unwrap_or(template);
     let is_exclusive = group.and_then(|group| group.is_exclusive);
     let workload = Workload { name, template, server, secrets, instances, policy, drain, is_exclusive };
     let documents = match target {

@@ -46,8 +46,6 @@ pub struct GroupRequest {
     pub name: String,
     /// The strategy.
     pub strategy: Strategy,
-    /// Whether the user has named the published address. Otherwise the group keeps its own.
-    pub has_address: bool,
     /// The image of a new balancer.
     pub balancer_image: String,
     /// Whether the old replicas stop before the new ones start, in place of the group's setting.
@@ -83,14 +81,6 @@ impl Strategy {
             _ => Ok(wanted),
         }
     }
-}
-
-/// The one address on which all these containers publish their ports, unless that stands for all addresses.
-fn common_address(containers: &[Deployment]) -> Option<String> {
-    let mut all =
-        containers.iter().flat_map(|one| &one.ports).filter_map(|port| Some(&port.published.as_ref()?.0));
-    let first = all.next().filter(|address| !matches!(address.as_str(), "" | "0.0.0.0" | "::"))?;
-    all.all(|other| other == first).then(|| first.clone())
 }
 
 /// Refuses a server whose sessions no balancer can follow.
@@ -144,9 +134,9 @@ impl Deployer {
             None => None,
         };
 
-        let named_port = request.port;
-        let keeps_ports = address.is_some() && named_port.is_none() && !wanted.has_address;
-        let mut request = rollout.to_replica_request(request, wanted, address.as_ref());
+        let (named_port, has_address) = (request.port, request.address.is_some());
+        let keeps_ports = address.is_some() && named_port.is_none() && !has_address;
+        let mut request = rollout.to_replica_request(request, address.as_ref());
         request.previous = previous.clone().filter(|_| wanted.inherits);
         rollout.changes = self.plan_deployment(&request).await?;
         rollout.changes.notes.extend(notes);
@@ -154,7 +144,7 @@ impl Deployer {
         let mut server = rollout.changes.containers.remove(0);
         check_transport(&server)?;
         let mut address = address.unwrap_or_default();
-        if let Some(port) = named_port.filter(|_| !wanted.has_address && !address.ports.is_empty()) {
+        if let Some(port) = named_port.filter(|_| !has_address && !address.ports.is_empty()) {
             address.ports.iter_mut().for_each(|own| own.host_port = port);
             address.ports.dedup();
         } else if !keeps_ports {
@@ -303,7 +293,7 @@ impl Rollout {
             // The replicas of a balancer that was removed stay until the new ones serve.
             let known = all.iter().filter(|one| one.group() == Some(name)).filter_map(Deployment::revision);
             rollout.after.last_revision = known.max().unwrap_or(0);
-            if rollout.after.last_revision > 0 && group.is_none() && !wanted.has_address {
+            if rollout.after.last_revision > 0 && group.is_none() && request.address.is_none() {
                 return Err(DeployError::refused(format!(
                     "the balancer of {name} was removed, with the group's address and policy; give --host, and as needed \
                      --port, --instances or --ha-config"
@@ -329,31 +319,25 @@ impl Rollout {
     }
 
     /// The request for one replica, at the present `address` as far as the user has named no other.
-    fn to_replica_request(
-        &self,
-        request: &DeployRequest,
-        wanted: &GroupRequest,
-        address: Option<&ServerAddress>,
-    ) -> DeployRequest {
+    fn to_replica_request(&self, request: &DeployRequest, address: Option<&ServerAddress>) -> DeployRequest {
         let replaced =
             [balancer_name(&self.name)].into_iter().chain(self.adopted.iter().map(|one| one.name.clone()));
-        let mut request =
-            DeployRequest { name: None, balancer_replaces: Some(replaced.collect()), ..request.clone() };
+        let mut request = DeployRequest {
+            name: None,
+            directory_name: Some(self.name.clone()),
+            balancer_replaces: Some(replaced.collect()),
+            ..request.clone()
+        };
 
-        let present = match address.map(|address| address.ports.first()) {
+        match address.map(|address| address.ports.first()) {
             Some(Some(PortSpec { address, host_port, .. })) => {
-                request.port = request.port.or(Some(*host_port));
-                Some(address.clone())
+                request.port.get_or_insert(*host_port);
+                request.address.get_or_insert_with(|| address.clone());
             }
             // The port is not published, so it cannot be busy.
-            Some(None) if !wanted.has_address => {
-                request.port = request.port.or(Some(0));
-                None
-            }
-            Some(None) => None,
-            None => common_address(&self.left_behind),
-        };
-        request.address = present.filter(|_| !wanted.has_address).unwrap_or(request.address);
+            Some(None) if request.address.is_none() => request.port = request.port.or(Some(0)),
+            Some(None) | None => {}
+        }
         if let Some(network) = address.and_then(|address| address.networks.first()) {
             request.network.clone_from(&network.name);
         }

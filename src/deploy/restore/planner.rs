@@ -595,7 +595,7 @@ impl Planner<'_> {
         let others = self.bystanders(&data.target, specs).join(", ");
         // A recovery may fill an empty directory, which loses nothing.
         if (is_occupied || exists && !is_disaster_recovery) && !others.is_empty() {
-            // The platform mounts it in every deployment, and it has no state.
+            // The platform mounts it in every deployment of a template, and it has no state.
             if data.target == resolved(&MountSource::Path(self.host.logs_dir())) {
                 plan.notes.push(format!("{target} keeps its present data, which {others} shares"));
                 return Ok(None);
