@@ -13,7 +13,7 @@
 //! Without ids (`id: false`, `format: raw`, a template), a kill duplicates the events written after the last save.
 
 use std::collections::HashSet;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, Write as _};
 use std::ops::Range;
 use std::os::unix::fs::MetadataExt as _;
@@ -98,8 +98,8 @@ pub struct FileSettings {
     /// Append to an existing file. `false` truncates it at startup, unless an earlier run is resumed.
     #[serde(default = "crate::config::yes")]
     pub append: bool,
-    /// Permissions of the file and its rotated files, in octal as for `chmod`: `"0640"` lets the group read. Default: the umask
-    /// decides.
+    /// Permissions of the file and its rotated files, in octal as for `chmod`: `"0644"` lets every user read. Default:
+    /// new files get 0640 and new folders 0750, and existing ones keep their mode.
     #[serde(default)]
     pub mode: Option<FileMode>,
     /// When to rotate the file. If unset, it grows without limit.
@@ -316,7 +316,7 @@ impl FileSink {
     }
 
     fn create_folder(&self) -> io::Result<()> {
-        self.path.parent().map_or(Ok(()), fs::create_dir_all)
+        self.path.parent().map_or(Ok(()), |folder| mode::create_folder(folder, self.mode))
     }
 
     fn open_file(&self, saved: Option<&Value>) -> io::Result<OpenOutput> {
@@ -332,7 +332,7 @@ impl FileSink {
             has_ids: self.by_id,
             rotate: &self.settings.rotate,
         };
-        let mut rotated = RotatedFiles::open(&self.path, earlier)?;
+        let mut rotated = RotatedFiles::open(&self.path, self.mode, earlier)?;
         let (file, regular) = open(&self.path, self.mode)?;
         let is_state_lost = initial_state.is_some_and(Value::is_null);
         if regular && saved.is_none() && !is_state_lost && !self.settings.append {

@@ -4,23 +4,27 @@
 //! * A line is written before its file is created.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, Write as _};
 use std::path::{Component, Path, PathBuf};
 
 use serde_json::json;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::mode;
+
 /// The sink's own files.
 #[derive(Debug, Default)]
 pub(super) struct CreatedFiles {
     path: PathBuf,
     names: BTreeSet<String>,
+    /// The sink's `mode`.
+    mode: Option<u32>,
 }
 
 impl CreatedFiles {
     /// Reads the record for `template`, the part of the path below `folder`.
-    pub(super) fn read(folder: &Path, template: &str) -> io::Result<CreatedFiles> {
+    pub(super) fn read(folder: &Path, template: &str, mode: Option<u32>) -> io::Result<CreatedFiles> {
         let path = folder.join(format!(".{:016x}.mcpp-created", xxh3_64(template.as_bytes())));
         let bytes = match fs::read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
@@ -29,7 +33,7 @@ impl CreatedFiles {
 
         let names =
             bytes.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice::<String>(line).ok());
-        Ok(CreatedFiles { path, names: names.filter(|name| is_below_folder(name)).collect() })
+        Ok(CreatedFiles { path, names: names.filter(|name| is_below_folder(name)).collect(), mode })
     }
 
     pub(super) fn names(&self) -> &BTreeSet<String> {
@@ -39,7 +43,7 @@ impl CreatedFiles {
     /// Records a file. Each entry starts with a line end, which also ends a torn one.
     pub(super) fn add(&mut self, name: &str) -> io::Result<()> {
         self.restore()?;
-        let mut file = File::options().create(true).append(true).open(&self.path)?;
+        let mut file = mode::creating(self.mode).append(true).open(&self.path)?;
         file.write_all(to_entry(name).as_bytes())?;
         file.sync_data()?;
         self.names.insert(name.to_owned());
@@ -61,12 +65,9 @@ impl CreatedFiles {
     }
 
     fn rewrite(&self) -> io::Result<()> {
-        self.path.parent().map_or(Ok(()), fs::create_dir_all)?;
-        let part = self.path.with_extension("mcpp-part");
-        let mut file = File::create(&part)?;
-        file.write_all(String::from_iter(self.names.iter().map(|name| to_entry(name))).as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&part, &self.path)
+        self.path.parent().map_or(Ok(()), |folder| mode::create_folder(folder, self.mode))?;
+        let text = String::from_iter(self.names.iter().map(|name| to_entry(name)));
+        mode::replace(&self.path, &text, self.mode)
     }
 }
 

@@ -20,6 +20,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::closed_file::{ClosedFile, sync_closed};
 use super::created_files::{CreatedFiles, is_below_folder};
 use super::manifest::hidden_sibling;
+use super::mode::create_folder;
 use super::rotated_files::{RotatedFiles, is_older};
 use super::{FileSink, RETENTION_INTERVAL};
 use crate::config::canonical_path::ANY_VALUE;
@@ -227,7 +228,7 @@ impl FileSet {
                     return Err(io::Error::new(ErrorKind::InvalidFilename, message));
                 }
                 Err(_) => {
-                    fs::create_dir_all(&self.folder)?;
+                    create_folder(&self.folder, self.model.mode)?;
                     created.add(&name)?;
                     if name != wanted {
                         tracing::warn!(folder = %self.folder.display(), "this sink has not created {wanted}, so it writes to {name}");
@@ -469,8 +470,8 @@ impl Sink for FileSet {
 
     fn open(&self, saved: Option<&Value>) -> Result<(), SendError> {
         let template = &self.model.settings.path[self.folder_len..];
-        let created =
-            fs::create_dir_all(&self.folder).and_then(|()| CreatedFiles::read(&self.folder, template));
+        let created = create_folder(&self.folder, self.model.mode)
+            .and_then(|()| CreatedFiles::read(&self.folder, template, self.model.mode));
         let mut state = self.lock();
         state.created = created.map_err(|cause| self.model.error(cause))?;
 

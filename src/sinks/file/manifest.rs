@@ -12,6 +12,7 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
+use super::mode;
 use crate::sorting::IntoMap as _;
 
 const HEADER: &str = "mcpp rotated files 1\n";
@@ -23,6 +24,8 @@ pub(super) struct Manifest {
     fingerprints: BTreeMap<u64, u64>,
     /// Whether the file has all entries, and ends with a whole line.
     is_saved: bool,
+    /// The sink's `mode`, for a new file.
+    pub(super) mode: Option<u32>,
 }
 
 /// The path `.NAME.mcpp-SUFFIX` beside `NAME`, which neither a source's patterns nor a shell's `*` match.
@@ -44,7 +47,7 @@ fn parse_line(line: &str) -> Option<(u64, u64)> {
 impl Manifest {
     /// An unsaved manifest for the sink that writes `output`.
     pub(super) fn new(output: &Path, fingerprints: BTreeMap<u64, u64>) -> Manifest {
-        Manifest { path: hidden_sibling(output, "rotated"), fingerprints, is_saved: false }
+        Manifest { path: hidden_sibling(output, "rotated"), fingerprints, is_saved: false, mode: None }
     }
 
     /// Reads the manifest of `output`, if it has one. Damaged lines are skipped, so their files are kept.
@@ -124,12 +127,7 @@ impl Manifest {
     fn replace(&self) -> io::Result<()> {
         let mut text = HEADER.to_owned();
         text.extend(self.fingerprints.iter().map(|(number, fingerprint)| to_line(*number, *fingerprint)));
-
-        let part = self.path.with_extension("mcpp-part");
-        let mut file = File::create(&part)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&part, &self.path)
+        mode::replace(&self.path, &text, self.mode)
     }
 }
 

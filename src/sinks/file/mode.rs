@@ -1,13 +1,17 @@
-//! The permissions of a file sink's files.
+//! The permissions of a file sink's files and folders.
 //!
 //! * `0640` is octal as for chmod, quoted or not. YAML reads `0o640` as 416, and JSON has no octal numbers: 416 is the same mode.
-//! * The umask does not apply. Existing files get the mode when they are opened.
+//! * Without a mode, new files get 0640 and new folders 0750, less the umask. Existing ones keep their mode.
+//! * With a mode, the umask does not apply to the output, and an existing file gets the mode when it is opened.
 
-use std::fs::{File, Permissions};
-use std::io;
-use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::fs::{self, DirBuilder, File, OpenOptions, Permissions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 use std::sync::Arc;
+
+const DEFAULT_FILE_MODE: u32 = 0o640;
+const DEFAULT_FOLDER_MODE: u32 = 0o750;
 
 /// Permissions that mcpp needs itself.
 const OWNER_READ_WRITE: u32 = 0o600;
@@ -63,10 +67,37 @@ impl FileMode {
     }
 }
 
+/// Creates a folder and its missing parents. They admit everyone whom `mode` admits to the files.
+pub(super) fn create_folder(path: &Path, mode: Option<u32>) -> io::Result<()> {
+    let of_files = mode.unwrap_or(DEFAULT_FILE_MODE);
+    let search = (of_files & 0o444) >> 2;
+    DirBuilder::new().recursive(true).mode(DEFAULT_FOLDER_MODE | of_files | search).create(path)
+}
+
+/// Options that create a missing file.
+pub(super) fn creating(mode: Option<u32>) -> OpenOptions {
+    let mut options = File::options();
+    options.create(true).mode(mode.unwrap_or(DEFAULT_FILE_MODE));
+    options
+}
+
+/// Replaces one of the sink's records of its files, atomically. An existing one keeps its mode.
+pub(super) fn replace(path: &Path, text: &str, mode: Option<u32>) -> io::Result<()> {
+    let part = path.with_extension("mcpp-part");
+    let mut file = creating(mode).write(true).truncate(true).open(&part)?;
+    if let Ok(existing) = path.metadata() {
+        // This fails on file systems that have no permissions.
+        drop(file.set_permissions(existing.permissions()));
+    }
+    file.write_all(text.as_bytes())?;
+    file.sync_all()?;
+    fs::rename(&part, path)
+}
+
 /// Opens a file for appending. Returns whether it is a regular file, not a device or pipe.
 pub(super) fn open(path: &Path, mode: Option<u32>) -> io::Result<(Arc<File>, bool)> {
-    let mut options = File::options();
-    options.append(true).create(true).mode(mode.unwrap_or(0o666));
+    let mut options = creating(mode);
+    options.append(true);
     let file = match options.clone().read(true).open(path) {
         Ok(file) => file,
         // A pipe or device that cannot be read.

@@ -107,11 +107,12 @@ fn list_by_name(path: &Path) -> io::Result<BTreeMap<u64, PathBuf>> {
 
 impl RotatedFiles {
     /// Reads the manifest of `path`, or adopts the files of earlier runs. It writes nothing.
-    pub(super) fn open(path: &Path, earlier: EarlierRuns<'_>) -> io::Result<RotatedFiles> {
-        let manifest = match Manifest::read(path)? {
+    pub(super) fn open(path: &Path, mode: Option<u32>, earlier: EarlierRuns<'_>) -> io::Result<RotatedFiles> {
+        let mut manifest = match Manifest::read(path)? {
             Some(manifest) => manifest,
             None => Manifest::new(path, adopt(path, earlier)?),
         };
+        manifest.mode = mode;
         Ok(RotatedFiles { path: path.to_owned(), manifest })
     }
 

@@ -409,6 +409,7 @@ fn without_ids_and_checkpoint_only_files_that_end_like_the_sinks_are_adopted() {
 
         let files = RotatedFiles::open(
             &current,
+            None,
             EarlierRuns { generation: None, is_recorded: false, has_ids: false, rotate: &rotate },
         );
 
