@@ -75,6 +75,34 @@ fn mail_is_sent_with_starttls_tls_or_neither() {
 
 #[test]
 #[ignore = "needs receivers"]
+fn offered_starttls_is_used_and_verified_only_on_request() {
+    let send = |server: &SmtpServer, settings: Value| {
+        let without_login = merged(server.settings(), json!({ "username": "" }));
+        send_test("email", &json!({ "email": merged(without_login, settings) }))
+    };
+    for (offer, settings, starttls) in [
+        ("offered", json!({}), "yes"),
+        ("offered", json!({ "ca": SmtpServer::ca() }), "yes"),
+        ("offered", json!({ "security": "none" }), "no"),
+        ("none", json!({}), "no"),
+    ] {
+        let server = SmtpServer::start(offer);
+        send(&server, settings.clone()).assert_code(0);
+        assert_eq!(server.messages()[0]["starttls"], starttls, "{offer}, {settings}");
+    }
+    for (offer, settings, remedy) in [
+        ("offered", json!({ "security": "starttls" }), "set `ca`"),
+        ("offered", json!({ "username": "mcpp" }), "set `ca`"),
+        ("broken", json!({}), "set `security: none`"),
+    ] {
+        let server = SmtpServer::start(offer);
+        send(&server, settings).assert_code(1).assert_stderr_contains(remedy);
+        assert!(server.messages().is_empty());
+    }
+}
+
+#[test]
+#[ignore = "needs receivers"]
 fn the_greeting_is_a_full_name_or_an_address_and_can_be_set() {
     let server = SmtpServer::start("none");
     for hello in [json!(null), json!("mcpp.example.com."), json!("::1")] {

@@ -1,6 +1,7 @@
-"""An SMTP server for one test: smtp.py none|starttls|tls PORT TLS_DIR OUTPUT.
+"""An SMTP server for one test: smtp.py none|offered|broken|starttls|tls PORT TLS_DIR OUTPUT.
 
-With encryption it requires the login mcpp / open-sesame. It refuses the mailbox `closed`. It
+With `starttls` and `tls` it requires encryption and the login mcpp / open-sesame. With `offered` it
+only offers STARTTLS, and with `broken` its handshake fails. It refuses the mailbox `closed`. It
 creates OUTPUT once it listens, and appends each mail as a line of JSON.
 """
 
@@ -37,6 +38,7 @@ class Mailbox:
         record = {name.lower(): str(value) for name, value in mail.items()}
         record["recipients"] = " ".join(envelope.rcpt_tos)
         record["hello"] = session.host_name or ""
+        record["starttls"] = "yes" if session.ssl else "no"
         record["text"] = mail.get_content().replace("\r\n", "\n").rstrip()
         with self.output.open("a", encoding="utf-8") as file:
             file.write(json.dumps(record) + "\n")
@@ -51,13 +53,14 @@ def authenticate(
 
 async def serve(security: str, port: int, tls_dir: Path, output: Path) -> None:
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    tls.load_cert_chain(tls_dir / "server.pem", tls_dir / "server-key.pem")
+    if security != "broken":
+        tls.load_cert_chain(tls_dir / "server.pem", tls_dir / "server-key.pem")
 
     def connection() -> SMTP:
         return SMTP(
-            Mailbox(output, needs_login=security != "none"),
+            Mailbox(output, needs_login=security in ("starttls", "tls")),
             hostname="localhost",
-            tls_context=tls if security == "starttls" else None,
+            tls_context=tls if security in ("offered", "broken", "starttls") else None,
             require_starttls=security == "starttls",
             authenticator=authenticate,
             auth_require_tls=False,

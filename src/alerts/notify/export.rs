@@ -191,7 +191,7 @@ impl ReceiverExport<'_> {
             "to": email.to.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "),
             "from": server.settings.from,
             "smarthost": server.address,
-            "require_tls": server.security == SmtpSecurity::Starttls,
+            "require_tls": server.security == Some(SmtpSecurity::Starttls),
         });
         if let Some(name) = &server.settings.username {
             config["auth_username"] = json!(name);
@@ -203,7 +203,7 @@ impl ReceiverExport<'_> {
         if let Some(ca) = &server.settings.ca {
             config["tls_config"] = json!({ "ca_file": ca });
         }
-        if server.security == SmtpSecurity::Tls
+        if server.security == Some(SmtpSecurity::Tls)
             && server.settings.smtp_port.is_some_and(|port| port != TLS_PORT)
         {
             self.note("by default Alertmanager connects with TLS only on port 465");

@@ -221,7 +221,8 @@ pub struct EmailSettings {
     pub username: Option<String>,
     /// Password for the login. Use `${NAME}` to read it from a variable.
     pub password: Option<MaskedText>,
-    /// Defaults to `tls` on port 465, otherwise to `starttls` with a `username` or `ca`, otherwise to `none`.
+    /// Defaults to `tls` on port 465, and to `starttls` with a `username` or `ca`. Otherwise STARTTLS is used if the
+    /// server offers it, with any certificate.
     pub security: Option<SmtpSecurity>,
     /// PEM file with CA certificates to trust in addition to the system's.
     pub ca: Option<String>,

@@ -149,7 +149,7 @@ pub struct SmtpServer {
 }
 
 impl SmtpServer {
-    /// `security` is `none`, `starttls` or `tls`.
+    /// `security` is `none`, `offered`, `broken`, `starttls` or `tls`.
     pub fn start(security: &str) -> SmtpServer {
         SmtpServer::start_with_certificate(security, TLS_DIR)
     }

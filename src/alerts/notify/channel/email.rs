@@ -1,5 +1,8 @@
 //! Mail over SMTP. A connection that should be encrypted never falls back to plain text.
 //!
+//! Without any setting for encryption, it uses STARTTLS if the server offers it, and accepts any certificate: many relays
+//! have a self-signed one, and whoever could forge it could also remove the offer.
+//!
 //! lettre takes no verifier. Its handshake therefore only proves that the server has the certificate's private key, and
 //! the certificate is verified next, before credentials or mail are sent.
 
@@ -37,6 +40,9 @@ const TLS_SETTINGS: TlsSettingNames = TlsSettingNames {
     plaintext: "check that `security` suits the port",
 };
 
+/// Starts the error of an upgrade that no setting has asked for.
+const BROKEN_OFFER: &str = "the server's offer of STARTTLS failed";
+
 /// The port for SMTP inside TLS (RFC 8314).
 pub const TLS_PORT: u16 = 465;
 
@@ -47,8 +53,8 @@ pub struct MailServer {
     pub settings: EmailSettings,
     /// `HOST:PORT`.
     pub address: String,
-    /// The encryption in effect.
-    pub security: SmtpSecurity,
+    /// The encryption in effect. Without one, the server's offer decides.
+    pub security: Option<SmtpSecurity>,
     from: Mailbox,
     hello: Option<ClientId>,
     verifier: ServerVerifier,
@@ -60,7 +66,7 @@ impl MailServer {
         let mut server = server.clone();
         server.username.take_if(|name| name.is_empty());
         let (security, port) = security_and_port(&server);
-        if security == SmtpSecurity::None && server.username.is_some() {
+        if security == Some(SmtpSecurity::None) && server.username.is_some() {
             let help = Some("use starttls or tls".to_owned());
             diags.warning(settings.range_at(&["security"]), "the password is sent unencrypted", "here", help);
         }
@@ -116,13 +122,17 @@ impl MailServer {
             .dangerous_accept_invalid_certs(true)
             .dangerous_accept_invalid_hostnames(true)
             .build()?;
-        let wrapper = (self.security == SmtpSecurity::Tls).then(|| tls.clone());
+        let wrapper = (self.security == Some(SmtpSecurity::Tls)).then(|| tls.clone());
         let mut connection =
             AsyncSmtpConnection::connect_tokio1(&self.address, None, &hello, wrapper, None).await?;
-        if self.security == SmtpSecurity::Starttls {
-            connection.starttls(tls, &hello).await?;
+        match self.security {
+            Some(SmtpSecurity::Starttls) => connection.starttls(tls, &hello).await?,
+            None if connection.can_starttls() => {
+                connection.starttls(tls, &hello).await.map_err(|cause| format!("{BROKEN_OFFER}: {cause}"))?;
+            }
+            Some(SmtpSecurity::Tls | SmtpSecurity::None) | None => {}
         }
-        if self.security != SmtpSecurity::None {
+        if is_verified(self.security) {
             let chain: Vec<_> =
                 connection.certificate_chain()?.into_iter().map(CertificateDer::from).collect();
             let (own, intermediates) = chain.split_first().ok_or(rustls::Error::NoCertificatesPresented)?;
@@ -177,7 +187,9 @@ fn client_id(text: &str) -> Option<ClientId> {
 
 /// The setting to change for an error that does not explain itself.
 fn remedy(error: &str) -> &'static str {
-    if error.contains("STARTTLS") {
+    if error.starts_with(BROKEN_OFFER) {
+        "; repair the server's TLS, or set `security: none` to send unencrypted"
+    } else if error.contains("STARTTLS") {
         "; check that `security` suits the port"
     } else if error.to_lowercase().contains("helo") {
         "; set `hello` to a name that the server accepts"
@@ -186,18 +198,23 @@ fn remedy(error: &str) -> &'static str {
     }
 }
 
-fn security_and_port(server: &EmailSettings) -> (SmtpSecurity, u16) {
-    let security = server.security.unwrap_or(match server.smtp_port {
-        Some(TLS_PORT) => SmtpSecurity::Tls,
-        _ if server.username.is_some() || server.ca.is_some() => SmtpSecurity::Starttls,
-        _ => SmtpSecurity::None,
+fn security_and_port(server: &EmailSettings) -> (Option<SmtpSecurity>, u16) {
+    let security = server.security.or(match server.smtp_port {
+        Some(TLS_PORT) => Some(SmtpSecurity::Tls),
+        _ if server.username.is_some() || server.ca.is_some() => Some(SmtpSecurity::Starttls),
+        _ => None,
     });
     let usual_port = match security {
-        SmtpSecurity::Tls => TLS_PORT,
-        SmtpSecurity::Starttls => 587,
-        SmtpSecurity::None => 25,
+        Some(SmtpSecurity::Tls) => TLS_PORT,
+        Some(SmtpSecurity::Starttls) => 587,
+        Some(SmtpSecurity::None) | None => 25,
     };
     (security, server.smtp_port.unwrap_or(usual_port))
+}
+
+/// Whether the server must have a trusted certificate.
+fn is_verified(security: Option<SmtpSecurity>) -> bool {
+    matches!(security, Some(SmtpSecurity::Starttls | SmtpSecurity::Tls))
 }
 
 /// Checks the host and the credentials, and loads the trusted certificates. Errors are (key, message, help).
@@ -214,7 +231,7 @@ fn check_connection(
         ));
     }
     let mut verifier = ServerVerifier::default();
-    if security_and_port(server).0 != SmtpSecurity::None {
+    if is_verified(security_and_port(server).0) {
         verifier.trust_system();
         if let Some(path) = &server.ca {
             let invalid = |message| ("ca", message, "name a PEM file with certificates");
