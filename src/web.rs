@@ -50,7 +50,7 @@ use crate::net::http_server::HttpServer;
 use crate::net::web_config::WebConfig;
 use crate::net::worker::Worker;
 use crate::reading::LogReadError;
-use access::Access;
+use access::{Access, StoredToken};
 pub(crate) use host_pipeline::HostPipeline;
 pub(crate) use recording::{Recording, Survey};
 use routes::Routes;
@@ -70,8 +70,10 @@ pub(crate) enum WebError {
 
 /// Serves until dropped.
 pub(crate) struct WebServer {
-    /// The page's address. It includes the token, unless the user has set one.
-    pub(crate) link: String,
+    /// The page's address.
+    pub(crate) address: String,
+    /// The token, unless the user has set one.
+    pub(crate) generated_token: Option<StoredToken>,
     /// Needs the batches of the pipeline that has the `web:`.
     pub(crate) observer: Option<BatchObserver>,
     _worker: Worker,
@@ -84,13 +86,12 @@ impl WebServer {
         let cannot_listen = move |cause| WebError::Listen(listen, cause);
         let listener = crate::net::listen(listen).map_err(cannot_listen)?;
         listener.set_nonblocking(true).map_err(cannot_listen)?;
-        let mut link = page_address(&config, listener.local_addr().map_err(cannot_listen)?);
-        let token = match &config.token {
-            Some(token) => token.clone(),
+        let address = page_address(&config, listener.local_addr().map_err(cannot_listen)?);
+        let (token, generated_token) = match &config.token {
+            Some(token) => (token.clone(), None),
             None => {
-                let token = access::stored_token(scope.data_dir.as_deref()).map_err(WebError::Token)?;
-                link += &format!("#token={}", crate::lexer::percent::percent_encode(&token));
-                token
+                let stored = access::stored_token(scope.data_dir.as_deref()).map_err(WebError::Token)?;
+                (stored.text.clone(), Some(stored))
             }
         };
         let (started, result) = mpsc::channel();
@@ -114,7 +115,7 @@ impl WebServer {
         };
         let worker = Worker::start("web", serve).map_err(LogReadError::Spawn)?;
         let observer = result.recv().map_err(|_| LogReadError::Panicked)??;
-        Ok(WebServer { link, observer, _worker: worker })
+        Ok(WebServer { address, generated_token, observer, _worker: worker })
     }
 }
 

@@ -1,6 +1,7 @@
 # A demo: a client calls the tools of an MCP server, and mcpp shows the calls in the browser. Some of them fail.
 #
-#   docker compose -f packaging/demo/compose.yaml up      # prints the link to the dashboard
+#   docker compose -f packaging/demo/compose.yaml up      # prints the address of the dashboard
+#   docker compose -f packaging/demo/compose.yaml exec mcpp cat /tmp/mcpp/web-token      # the token to sign in with
 #   curl -s 127.0.0.1:9598/metrics | grep ^mcp_tool
 #   docker compose -f packaging/demo/compose.yaml down --volumes
 #

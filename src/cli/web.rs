@@ -1,5 +1,6 @@
 //! Starts the dashboard in the browser, for `mcpp dashboard --web`, `mcpp monitor` and `mcpp run`.
 
+use std::io::{self, IsTerminal as _};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use super::{CommandError, CommandResult, DONE, FAILED, engine_flags, fail, print
 use crate::config::ListenAddress;
 use crate::config::web::Permission;
 use crate::fleet::snapshot::scope::FleetScope;
+use crate::lexer::percent::percent_encode;
 use crate::net::http_server::stopped;
 use crate::net::tasks;
 use crate::net::web_config::WebConfig;
@@ -94,6 +96,12 @@ fn start(config: WebConfig, scope: FleetScope, host: PageHost) -> Result<WebServ
         WebError::Read(error) => error.into(),
         other => fail(&other.to_string()),
     })?;
-    print_notice(&format!("the dashboard is at {}", server.link));
+    let sign_in = match &server.generated_token {
+        None => String::new(),
+        Some(token) if io::stderr().is_terminal() => format!("#token={}", percent_encode(&token.text)),
+        // Other output ends up in logs, which more people read.
+        Some(token) => format!(" and its token is in {}", token.path.display()),
+    };
+    print_notice(&format!("the dashboard is at {}{sign_in}", server.address));
     Ok(server)
 }

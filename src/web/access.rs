@@ -6,7 +6,7 @@
 
 use std::io::{self, Write as _};
 use std::net::IpAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
@@ -25,12 +25,19 @@ use crate::text::human::blank_controls;
 
 const TOKEN_FILE: &str = "web-token";
 
+/// The random token of a data directory.
+pub(crate) struct StoredToken {
+    pub(crate) text: String,
+    /// The absolute path of its file.
+    pub(crate) path: PathBuf,
+}
+
 const SESSION_LIFETIME: Nanos = 30 * DAY;
 
 /// Reads the data directory's token, and creates it at the first start.
-pub(super) fn stored_token(data_dir: Option<&Path>) -> io::Result<String> {
+pub(super) fn stored_token(data_dir: Option<&Path>) -> io::Result<StoredToken> {
     let dir = data_dir.ok_or_else(|| io::Error::other("HOME is not set"))?;
-    let path = dir.join(TOKEN_FILE);
+    let path = std::path::absolute(dir.join(TOKEN_FILE))?;
     let read = || {
         if !path.try_exists()? {
             create_private_dir(dir)?;
@@ -49,7 +56,8 @@ pub(super) fn stored_token(data_dir: Option<&Path>) -> io::Result<String> {
         }
         Ok(token)
     };
-    read().map_err(|cause| io::Error::other(format!("{}: {cause}", path.display())))
+    let text = read().map_err(|cause| io::Error::other(format!("{}: {cause}", path.display())))?;
+    Ok(StoredToken { text, path })
 }
 
 /// The sender of an accepted request.

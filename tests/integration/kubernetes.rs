@@ -596,9 +596,10 @@ fn doctor_patches_the_workload_in_the_named_cluster() {
 #[ignore = "needs curl"]
 fn the_page_shows_a_workload_with_its_pods_and_its_own_lines() {
     let cluster = with_calls();
-    let page = Dashboard::start(
-        cluster.mcpp("dashboard --backend kubernetes --web 0 --no-probe --allow restart --data-dir data"),
-    );
+    let page =
+        Dashboard::start(cluster.mcpp(
+            "dashboard --backend kubernetes --web 127.0.0.1:0 --no-probe --allow restart --data-dir data",
+        ));
     wait_until("the pods", || page.get("servers/prod%2Fgithub")["replicas"].to_string().contains(PROD));
     let calls = |server: &str| {
         page.texts(&format!("since=2026-12-29&until=2026-12-30&q=tool.call&server={server}")).len()

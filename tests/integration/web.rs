@@ -170,7 +170,7 @@ fn namesakes_on_two_engines_keep_their_lines_and_changes_apart() {
     });
     let hosts = engines.each_ref().map(|(host, engine)| dir.host_flag(host, engine.host())).join(" ");
     let line = format!(
-        "dashboard {name} --web 0 --allow restart --data-dir data {hosts} --host {}/lost.sock",
+        "dashboard {name} --web 127.0.0.1:0 --allow restart --data-dir data {hosts} --host {}/lost.sock",
         dir.path().display()
     );
     let page = Dashboard::start(mcpp(line.split(' ')).current_dir(dir.path()));

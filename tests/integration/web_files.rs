@@ -12,7 +12,9 @@ use crate::harness::{mcpp, test_dir, write_file};
 const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures");
 
 fn open(dir: &Path, input: &str) -> Dashboard {
-    Dashboard::start(mcpp(["dashboard", input, "--web", "0", "--data-dir", "data"]).current_dir(dir))
+    Dashboard::start(
+        mcpp(["dashboard", input, "--web", "127.0.0.1:0", "--data-dir", "data"]).current_dir(dir),
+    )
 }
 
 fn list(value: &Value) -> &[Value] {
@@ -220,9 +222,9 @@ fn input_that_the_page_cannot_show_is_refused_with_a_remedy() {
     write_file(dir.path(), "a.log", "INFO one\n");
     for (line, code, message) in [
         ("dashboard a.log", 2, "add --web"),
-        ("dashboard - --web 0", 2, "save it as a file"),
-        ("dashboard a.log shop --web 0", 2, "either files or deployments"),
-        ("dashboard ./b.log --web 0", 1, "b.log"),
+        ("dashboard - --web 127.0.0.1:0", 2, "save it as a file"),
+        ("dashboard a.log shop --web 127.0.0.1:0", 2, "either files or deployments"),
+        ("dashboard ./b.log --web 127.0.0.1:0", 1, "b.log"),
     ] {
         mcpp(line.split(' '))
             .current_dir(dir.path())

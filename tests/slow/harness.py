@@ -89,10 +89,14 @@ def conda_program(name: str, package: str = "") -> str:
     return str(program)
 
 
-def dashboard_api(output: Path) -> Callable[[str], Any]:
-    """Waits for the dashboard's link in a process's output, and returns a function that requests a route."""
-    found = until("the link", lambda: re.findall(r"(\S+)#token=(\w+)\n", output.read_text()), describe=output.read_text)
-    url, token = found[0]
+def dashboard_api(output: Path, *shell: object) -> Callable[[str], Any]:
+    """Waits for the dashboard's link in a process's output, and returns a function that requests a route.
+
+    `shell` is the start of a command that runs where the process does.
+    """
+    link = re.compile(r"(\S+) and its token is in (.+)\n")
+    url, path = until("the link", lambda: link.findall(output.read_text()), describe=output.read_text)[0]
+    token = run(*shell, "cat", path).strip()
     return lambda route: json.loads(run("curl", "--silent", "--oauth2-bearer", token, f"{url}api/{route}"))
 
 

@@ -86,7 +86,7 @@ class ShippedCompose(Case):
         self.addCleanup(up.wait)
         self.addCleanup(up.terminate)
 
-        get = dashboard_api(output)
+        get = dashboard_api(output, "docker", "exec", f"{self.name}-mcpp-1")
         shop = f"{self.name}-shop-1"
         until("a failed call on the page", lambda: "card declined" in str(get(f"servers/{shop}")), describe=output.read_text)
         for call in ("✓ search", "✓ get_price", "✓ charge_card", "✗ charge_card"):

@@ -19,7 +19,7 @@ fn serve(allow: Vec<Permission>) -> (WebServer, String) {
         ..WebConfig::default()
     };
     let server = WebServer::start(config, FleetScope::default(), PageHost::Command).unwrap();
-    let address = server.link.trim_start_matches("http://").trim_end_matches('/').to_owned();
+    let address = server.address.trim_start_matches("http://").trim_end_matches('/').to_owned();
     (server, address)
 }
 

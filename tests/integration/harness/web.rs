@@ -34,9 +34,13 @@ impl Dashboard {
         let (url, token) = wait_for("the link", || {
             assert!(process.is_running(), "{}", process.stderr_so_far());
             let text = process.stderr_so_far();
-            let (url, token) =
-                text.split_once("the dashboard is at ")?.1.split_once('\n')?.0.split_once("#token=")?;
-            Some((url.to_owned(), token.to_owned()))
+            let (url, path) = text
+                .split_once("the dashboard is at ")?
+                .1
+                .split_once('\n')?
+                .0
+                .split_once(" and its token is in ")?;
+            Some((url.to_owned(), std::fs::read_to_string(path).unwrap().trim().to_owned()))
         });
         Dashboard { process, url, token }
     }

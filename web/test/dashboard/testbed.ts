@@ -152,10 +152,10 @@ export class Testbed {
   /** Starts mcpp, and waits for its link. */
   async serve(...args: string[]): Promise<Dashboard> {
     const started = this.spawn(binary(), ...args, "--data-dir=data");
-    const link = () => /the dashboard is at (\S+)#token=(\S+)\n/.exec(started.stderr);
+    const link = () => /the dashboard is at (\S+) and its token is in (.+)\n/.exec(started.stderr);
     await eventually(() => assert.ok(link() || hasExited(started.child), started.stderr));
-    const [, url = "", token = ""] = link() ?? assert.fail(started.stderr);
-    return { child: started.child, url, token };
+    const [, url = "", path = ""] = link() ?? assert.fail(started.stderr);
+    return { child: started.child, url, token: readFileSync(path, "utf8").trim() };
   }
 
   async dashboard(...flags: string[]): Promise<Dashboard> {

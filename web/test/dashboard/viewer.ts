@@ -27,7 +27,7 @@ const LOG = [
 ];
 
 const bed = new Testbed("unix:///nonexistent");
-const serve = (...paths: string[]) => bed.serve("dashboard", ...paths, "--web=0");
+const serve = (...paths: string[]) => bed.serve("dashboard", ...paths, "--web=127.0.0.1:0");
 const browser = await launch();
 const dashboard = await serve(bed.write("app.log", `${LOG.join("\n")}\n`));
 after(() => browser.close().finally(bed.close));
