@@ -1,6 +1,8 @@
 //! `mcpp deploy`, `stop`, `start` and `restart`, on real container engines.
 
+use std::collections::BTreeSet;
 use std::net::{TcpListener, TcpStream};
+use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Child, Command, Stdio};
 
 use serde_json::{Value, json};
@@ -34,10 +36,9 @@ pub fn facts(container: &Value) -> Value {
 fn the_documents_lines_run_with_fastmcp_on_both_engines() {
     for engine in [docker(), podman()] {
         let site = Site::fastmcp(engine);
-        for (address, is_open) in [("127.0.0.1", false), ("0.0.0.0", true)] {
-            let planned =
-                site.mcpp(&format!("deploy SITE --dry-run --host {address}")).output().assert_code(0);
-            assert_eq!(planned.stderr.contains("published on all addresses"), is_open, "{}", planned.stderr);
+        for (flag, address) in [("", "127.0.0.1"), ("--host 0.0.0.0", "0.0.0.0")] {
+            let planned = site.mcpp(&format!("deploy SITE --dry-run {flag}")).output().assert_code(0);
+            assert!(planned.text().contains(&format!("{address}:{} ->", site.port)), "{}", planned.text());
         }
         assert!(
             site.containers().is_empty()
@@ -380,4 +381,89 @@ fn images_are_pulled_with_stored_credentials_and_restored_by_digest() {
     site.engine.cli(["tag", BUSYBOX, &image]);
     site.mcpp("restore b.tar.gz").output().assert_code(0).assert_stderr_contains("another build");
     site.engine.cli(["rmi", &image]);
+}
+
+/// The addresses of all published ports, and the host's directories of all servers, below the home directory.
+fn exposure(site: &Site) -> (BTreeSet<String>, BTreeSet<String>) {
+    let (mut addresses, mut directories) = (BTreeSet::new(), BTreeSet::new());
+    for container in site.containers().values().filter(|one| one["State"]["Running"] == true) {
+        let bindings = container["HostConfig"]["PortBindings"].as_object().into_iter().flatten();
+        addresses.extend(bindings.map(|(_, all)| all[0]["HostIp"].as_str().unwrap().to_owned()));
+        let sources = container["Mounts"].as_array().unwrap().iter().filter_map(|one| one["Source"].as_str());
+        let below_home = sources.filter_map(|path| path.strip_prefix(site.home().to_str().unwrap()));
+        directories.extend(below_home.map(|path| path.replace(&site.name, "SITE")));
+    }
+    (addresses, directories)
+}
+
+fn texts<const N: usize>(all: [&str; N]) -> BTreeSet<String> {
+    all.map(str::to_owned).into()
+}
+
+#[test]
+#[ignore = "needs docker"]
+fn bare_images_stay_local_and_share_no_files() {
+    let site = Site::guarded(docker());
+    for name in ["SITE-a", "SITE-b"] {
+        site.mcpp(&format!("deploy --image {} --name {name}", site.image())).output().assert_code(0);
+    }
+    site.mcpp("deploy SITE --name SITE-c").output().assert_code(0);
+    assert_eq!(exposure(&site).0, texts(["127.0.0.1"]));
+
+    let shell = |name: &str, script: &str| {
+        site.engine.cli(["exec", &format!("{}-{name}", site.name), "sh", "-c", script])
+    };
+    shell("a", "touch /data/secret /logs/secret");
+    for other in ["b", "c"] {
+        assert_eq!(shell(other, "find /data /logs -type f"), "");
+    }
+    shell("c", "touch /data/shared");
+    assert!(site.home().join("mcp-data/shared").exists());
+}
+
+#[test]
+#[ignore = "needs docker, python"]
+fn updates_rollbacks_and_restores_keep_the_address_and_the_directories() {
+    let own = texts(["/.mcp/deployments/SITE/data", "/.mcp/deployments/SITE/logs"]);
+    for (first, address, directories) in [
+        ("--image IMAGE --instances 1", "127.0.0.1", own.clone()),
+        ("--image IMAGE", "127.0.0.1", own),
+        // The container that earlier releases made of a bare image.
+        ("SITE --host 0.0.0.0", "", texts(["/.mcp/logs", "/mcp-data"])),
+    ] {
+        let site = Site::replicas(docker());
+        let expected = (texts([address]), directories);
+        let step = |line: &str| {
+            let line = format!("{} --timeout 4m", line.replace("IMAGE", &site.image()));
+            site.mcpp(&line).output().assert_code(0);
+            assert_eq!(exposure(&site), expected, "{line} after {first}");
+        };
+        step(&format!("deploy {first} --name SITE --port {}:7071", site.port));
+        step("deploy --image IMAGE --name SITE --strategy rolling --env VERSION=2");
+        step("rollback SITE");
+        site.mcpp("backup SITE -o b.tar.gz").output().assert_code(0);
+        site.wipe();
+        step("restore b.tar.gz");
+    }
+}
+
+#[test]
+#[ignore = "needs docker"]
+fn a_remote_engine_says_that_its_port_is_on_loopback() {
+    let site = Site::guarded(docker());
+    let relay = format!("#!/bin/sh\nexec docker --host {} system dial-stdio\n", site.engine.host());
+    let ssh = write_file(site.dir.path(), "ssh", relay);
+    std::fs::set_permissions(ssh, std::fs::Permissions::from_mode(0o755)).unwrap();
+    let path = format!("{}:{}", site.dir.path().display(), std::env::var("PATH").unwrap());
+
+    for (flags, is_said) in [
+        ("--engine ssh://localhost", true),
+        ("--engine ssh://localhost --instances 2", true),
+        ("--engine ssh://localhost --host 0.0.0.0", false),
+        ("", false),
+    ] {
+        let planned =
+            site.mcpp(&format!("deploy SITE --dry-run {flags}")).env("PATH", &path).output().assert_code(0);
+        assert_eq!(planned.stderr.contains("127.0.0.1 of the engine's machine"), is_said, "{flags}");
+    }
 }

@@ -491,7 +491,7 @@ fn a_group_moves_to_another_port_and_survives_the_removal_of_its_balancer() {
     assert_eq!(serving(&site), "3×1");
     site.engine.cli(["rm", "--force", &format!("{}-balancer", site.name)]);
     site.mcpp("rollback SITE").output().assert_code(1).assert_stderr_contains("deploy the group again");
-    deploy(&site, &format!("--instances 1 --env VERSION=4 --port {}", site.port));
+    deploy(&site, &format!("--instances 1 --env VERSION=4 --host 127.0.0.1 --port {}", site.port));
     assert_eq!((serving(&site), site.containers().len()), ("4×1".to_owned(), 3));
 }
 
@@ -550,6 +550,22 @@ fn rendered_files_have_no_secret_and_say_what_they_lack() {
             assert!(output.text().contains(part), "{part} is missing in {}", output.text());
         }
         assert!(!output.text().contains("plum") && !output.stderr.contains("plum"));
+    }
+}
+
+#[test]
+fn a_rendered_file_publishes_on_loopback_and_mounts_its_own_directory() {
+    for (flags, address, name) in [
+        ("", Some("127.0.0.1"), "Search_2"),
+        ("--name shop --instances 2", Some("127.0.0.1"), "shop"),
+        ("--name shop --host 192.0.2.7", Some("192.0.2.7"), "shop"),
+        ("--name shop --host 0.0.0.0", None, "shop"),
+    ] {
+        let file = without_engine(&format!("--port 8000 {flags} --render compose"), "").assert_code(0);
+        let mut addresses = file.text().lines().filter_map(|line| line.split_once("host_ip: "));
+        assert_eq!(addresses.next().map(|(_, address)| address.trim_matches('"')), address, "{flags}");
+        let own = format!("/home/user/.mcp/deployments/{name}/data");
+        assert!(file.text().contains(&own) && !file.text().contains("mcp-data"), "{}", file.text());
     }
 }
 

@@ -70,6 +70,7 @@ mod kill;
 mod kubernetes;
 mod last_read;
 mod level_scales;
+mod listeners;
 mod log_services;
 mod logs;
 mod logstash;

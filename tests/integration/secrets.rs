@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 
 use crate::harness::mock_server::{HttpReply, MockServer};
-use crate::harness::{ProcessOutput, append, loki, mcpp, test_dir, write_file};
+use crate::harness::{ProcessOutput, append, isolated, loki, mcpp, test_dir, write_file};
 
 const VALUES: [&str; 9] = [
     "plain1",
@@ -278,6 +278,45 @@ fn file_and_its_rotations_have_the_configured_mode() {
     run(dir.path(), "file: { path: out.ndjson, mode: rw }", "")
         .assert_code(78)
         .assert_stderr_contains("`rw` is not a file mode");
+}
+
+#[test]
+fn a_file_sink_creates_nothing_for_other_users_unless_its_mode_says_so() {
+    for (setting, file_mode, folder_mode) in [("", 0o640, 0o750), (", mode: 0644", 0o644, 0o755)] {
+        for path in ["old/new/out.ndjson", "old/new/{deployment}/out.ndjson"] {
+            let dir = test_dir();
+            let old = dir.path().join("old");
+            fs::create_dir(&old).unwrap();
+            fs::set_permissions(&old, fs::Permissions::from_mode(0o777)).unwrap();
+            let sink = format!("file: {{ path: '{path}', rotate: {{ size: 4KiB, gzip: true }}{setting} }}");
+            run(dir.path(), &sink, "").assert_code(0);
+            fs::remove_dir_all(old.join("new")).unwrap();
+            append(dir.path().join("in.log"), "INFO line\n".repeat(100));
+
+            let mut without_umask = isolated("sh");
+            without_umask.args(["-c", "umask 0; exec $0 run --once app.yaml", env!("CARGO_BIN_EXE_mcpp")]);
+            assert!(without_umask.current_dir(dir.path()).status().unwrap().success());
+
+            let created = modes(&old);
+            for ending in [".ndjson", ".gz", ".mcpp-rotated"] {
+                assert!(created.keys().any(|path| path.to_str().unwrap().ends_with(ending)), "{created:?}");
+            }
+            for (path, mode) in created {
+                assert_eq!(mode, if path.is_dir() { folder_mode } else { file_mode }, "{path:?}");
+            }
+            assert_eq!(mode(&old), 0o777);
+        }
+    }
+}
+
+#[test]
+fn an_existing_file_keeps_its_mode() {
+    let dir = test_dir();
+    let path = write_file(dir.path(), "out.ndjson", "");
+    fs::set_permissions(&path, fs::Permissions::from_mode(0o604)).unwrap();
+    run(dir.path(), "file: { path: out.ndjson }", "").assert_code(0);
+    assert!(fs::metadata(&path).unwrap().len() > 0);
+    assert_eq!(mode(Path::new(&path)), 0o604);
 }
 
 #[test]

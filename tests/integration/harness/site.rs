@@ -93,7 +93,6 @@ impl Site {
             .env("HOME", self.home().to_str().unwrap())
             .env("MCP_CUSTOM_TEMPLATES_DIR", self.dir.path().join("templates").to_str().unwrap())
             .env("MCP_PLATFORM_NETWORK_NAME", &self.name)
-            .env("MCPP_DEPLOY_HOST", "127.0.0.1")
             .env("MCPP_DEPLOY_WATCH", "0")
             .env("MCPP_BALANCER_IMAGE", "mcpp-test/haproxy")
             .env("MCPP_DATA_DIR", self.dir.path().join("data").to_str().unwrap())
@@ -173,7 +172,7 @@ impl Site {
         {
             self.engine.try_cli(["volume", "rm", volume]);
         }
-        for dir in ["mcp-data", ".mcp/logs"] {
+        for dir in ["mcp-data", ".mcp/logs", ".mcp/deployments"] {
             drop(std::fs::remove_dir_all(self.home().join(dir)));
         }
     }
