@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 
 mod addresses;
+mod ip_addresses;
 pub(crate) mod json_layout;
 mod known_formats;
 mod literal_index;
@@ -14,6 +15,7 @@ pub(crate) mod secret_names;
 pub(crate) mod secret_patterns;
 pub(crate) mod secret_values;
 mod value_extent;
+pub(crate) mod value_patterns;
 mod value_shapes;
 
 use mask::{SecretSpan, UnescapedLayers};
@@ -39,7 +41,7 @@ pub fn mask_log_text(text: &str) -> String {
 }
 
 fn find_secrets(text: &str) -> Vec<SecretSpan> {
-    static RULES: LazyLock<SecretPatterns> = LazyLock::new(|| SecretPatterns::new(false, Vec::new(), &[]));
+    static RULES: LazyLock<SecretPatterns> = LazyLock::new(SecretPatterns::default);
     let mut found = Vec::new();
     mask::search(&RULES, text.as_bytes(), false, &|_| false, &mut UnescapedLayers::default(), &mut found);
     found

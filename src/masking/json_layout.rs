@@ -92,6 +92,16 @@ impl JsonLayout {
         JsonLayout { whole: to_stored(&(whole.start + 1..whole.end)), scalars }
     }
 
+    /// The keys, strings and numbers, in order.
+    pub fn scalars(&self) -> &[JsonScalar] {
+        &self.scalars
+    }
+
+    /// Whether a stored range is within the JSON, which includes its opening bracket.
+    pub fn contains(&self, range: &Range<usize>) -> bool {
+        self.whole.start <= range.start + 1 && range.end <= self.whole.end
+    }
+
     /// Where the byte at a stored offset is.
     pub fn place_of(&self, at: usize) -> JsonPlace<'_> {
         match self.scalars.get(self.scalars.partition_point(|scalar| scalar.range.end <= at)) {

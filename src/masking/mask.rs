@@ -253,7 +253,7 @@ fn whole_escapes(text: &[u8], range: &Range<usize>) -> Range<usize> {
     start..end
 }
 
-/// Adds a text's secrets to `found`. Returns whether the prefilter matched.
+/// Adds the secrets that the built-in rules find in a text. Returns whether the prefilter matched.
 pub fn search(
     rules: &SecretPatterns,
     stored: &[u8],
@@ -277,7 +277,6 @@ pub fn search(
         let layout = layout.get_or_insert_with(|| JsonLayout::read(text, to_stored));
         let reach = |name: &Range<usize>| reach_of(name, text.len(), layout, to_stored);
         rules.find(text, &reach, &mut |range, mask| add(text, range, mask, to_stored, &mut built_in));
-        rules.find_custom(text, &mut |range, mask| add(text, range, mask, to_stored, found));
     });
 
     let layout = layout.unwrap_or_default();
@@ -318,6 +317,17 @@ pub fn layout_of(stored: &[u8], escaped: bool, layers: &mut UnescapedLayers) -> 
         layout.get_or_insert_with(|| JsonLayout::read(text, to_stored));
     });
     layout.unwrap_or_default()
+}
+
+/// Reads the JSON of the first layer that has any.
+pub fn layout_in_any_layer(stored: &[u8], escaped: bool, layers: &mut UnescapedLayers) -> JsonLayout {
+    let mut layout = JsonLayout::default();
+    layers.for_each_layer(stored, escaped, |text, to_stored| {
+        if layout.scalars().is_empty() {
+            layout = JsonLayout::read(text, to_stored);
+        }
+    });
+    layout
 }
 
 /// Reports the secrets in a text without escapes.
@@ -413,6 +423,31 @@ pub fn find_copies(
     if !copies.is_empty() {
         let layout = layout_of(stored, escaped, layers);
         found.extend(copies.into_iter().filter_map(|copy| copy.within(&layout)));
+    }
+}
+
+/// Adds the places where a text has one of `words` as a whole word. In JSON, a number must be the whole word.
+pub fn find_words(
+    stored: &[u8],
+    escaped: bool,
+    words: &[Vec<u8>],
+    layers: &mut UnescapedLayers,
+    found: &mut Vec<SecretSpan>,
+) {
+    let mut copies = Vec::new();
+    layers.for_each_layer(stored, escaped, |text, to_stored| {
+        for word in words {
+            let ranges = memchr::memmem::find_iter(text, word).map(|start| start..start + word.len());
+            for range in ranges.filter(|range| is_whole_word(text, range)) {
+                add(text, range, Mask::Stars, to_stored, &mut copies);
+            }
+        }
+    });
+
+    if !copies.is_empty() {
+        let layout = layout_of(stored, escaped, layers);
+        let fitted = copies.into_iter().filter_map(|copy| copy.within(&layout));
+        found.extend(fitted.filter(|copy| copy.mask == Mask::Stars || copy.stored.len() == copy.plain.len()));
     }
 }
 

@@ -15,6 +15,7 @@ use super::private_keys::{self, in_pem};
 use super::secret_names::{self, NameKind, is_in_sentence, name_around};
 use super::secret_values::{Mask, SecretName, ValueSearch};
 use super::value_extent::is_quote;
+use super::value_patterns::{AddressKinds, CustomPattern};
 use super::value_shapes::{JUDGED_LEN, MIN_GENERATED_LEN, may_be_prose};
 use crate::lexer::ansi::ESC;
 
@@ -53,28 +54,26 @@ pub enum SecretHint {
     Some,
 }
 
-/// A user's regular expression.
-pub struct CustomPattern {
-    /// The compiled expression.
-    pub regex: Regex,
-    /// Every match has one of these, which no encoder escapes. Without any, every text is searched.
-    pub literals: Vec<String>,
-}
-
 /// The rules of one `redact`.
 pub struct SecretPatterns {
     literals: LiteralIndex<Trigger>,
     schemes: Regex,
-    email: Option<Regex>,
-    patterns: Vec<Regex>,
+    addresses: AddressKinds,
+    patterns: Vec<CustomPattern>,
     /// Whether one of them has no literals.
     searches_all: bool,
     names: Vec<String>,
 }
 
+impl Default for SecretPatterns {
+    fn default() -> SecretPatterns {
+        SecretPatterns::new(AddressKinds::default(), Vec::new(), &[])
+    }
+}
+
 impl SecretPatterns {
     /// Compiles the built-in and custom rules.
-    pub fn new(email: bool, patterns: Vec<CustomPattern>, names: &[String]) -> SecretPatterns {
+    pub fn new(addresses: AddressKinds, patterns: Vec<CustomPattern>, names: &[String]) -> SecretPatterns {
         let mut literals = Vec::new();
         let mut add = |literal: &str, trigger| literals.push((literal.to_owned(), trigger));
         for (index, format) in (0..).zip(FORMATS.iter()) {
@@ -99,10 +98,8 @@ impl SecretPatterns {
             spellings.for_each(|spelling| add(&spelling, Trigger::Name));
         }
 
-        patterns
-            .iter()
-            .flat_map(|pattern| &pattern.literals)
-            .for_each(|literal| add(literal, Trigger::Search));
+        let custom_literals = Vec::from_iter(patterns.iter().map(CustomPattern::literals));
+        custom_literals.iter().flatten().for_each(|literal| add(literal, Trigger::Search));
         ENCODED.iter().for_each(|literal| add(literal, Trigger::Search));
         private_keys::HEADERS.iter().for_each(|literal| add(literal, Trigger::PrivateKey));
         add("://", Trigger::Url);
@@ -115,9 +112,9 @@ impl SecretPatterns {
         SecretPatterns {
             literals: LiteralIndex::new(&literals),
             schemes: regex(r#"(?i-u)\b(?:bearer,?|basic)[ :=+]+["']?[A-Za-z0-9._~+/=-]{8,}"#),
-            email: email.then(|| regex(r"(?-u)[A-Za-z0-9._%+-]+@(?:[A-Za-z0-9-]+\.)+[A-Za-z]{2,}")),
-            searches_all: patterns.iter().any(|pattern| pattern.literals.is_empty()),
-            patterns: patterns.into_iter().map(|pattern| pattern.regex).collect(),
+            addresses,
+            searches_all: custom_literals.iter().any(Vec::is_empty),
+            patterns,
             names: names.iter().map(|name| secret_names::normalize(name)).collect(),
         }
     }
@@ -127,14 +124,24 @@ impl SecretPatterns {
         !self.patterns.is_empty()
     }
 
+    /// The custom patterns, which [`SecretPatterns::find`] does not apply.
+    pub fn patterns(&self) -> &[CustomPattern] {
+        &self.patterns
+    }
+
+    /// The addresses that count as secrets.
+    pub fn addresses(&self) -> &AddressKinds {
+        &self.addresses
+    }
+
     /// Checks whether a text needs a full search. `may_be_key` is asked whether an offset may be in a field's key.
     pub fn prefilter(&self, text: &[u8], may_be_key: &dyn Fn(usize) -> bool) -> SecretHint {
         let is_coloured = || memchr::memchr(ESC, text).is_some();
         let has_at_sign = memchr::memchr(b'@', text).is_some();
-        if has_at_sign
-            && (self.email.is_some()
-                || memchr::memchr_iter(b'@', text).any(|at| before_host(text, at).is_some()))
-        {
+        if has_at_sign && memchr::memchr_iter(b'@', text).any(|at| before_host(text, at).is_some()) {
+            return SecretHint::Some;
+        }
+        if !self.addresses.is_empty() && self.addresses.may_be_in(text) {
             return SecretHint::Some;
         }
         // A colour code may be inside a custom literal.
@@ -165,11 +172,6 @@ impl SecretPatterns {
         if found.is_break() { SecretHint::Some } else { suspicion }
     }
 
-    /// The rule for e-mail addresses, if it is enabled and may match.
-    fn email_rule(&self, text: &[u8]) -> Option<&Regex> {
-        self.email.as_ref().filter(|_| memchr::memchr(b'@', text).is_some())
-    }
-
     /// How much the name of a record's field says about its value.
     pub fn kind_of(&self, name: &[u8]) -> Option<NameKind> {
         if self.is_own_name(name) {
@@ -197,9 +199,9 @@ impl SecretPatterns {
         self.names.iter().any(|own| plain.ends_with(own))
     }
 
-    /// Whether a custom pattern matches a number.
-    pub fn is_secret_number(&self, number: impl ToString) -> bool {
-        self.patterns.iter().any(|pattern| pattern.is_match(number.to_string().as_bytes()))
+    /// Whether a custom pattern matches a text without escapes.
+    pub fn has_match(&self, text: &[u8]) -> bool {
+        self.patterns.iter().any(|pattern| pattern.is_match(text))
     }
 
     /// Calls `f` with every secret that the built-in rules find in a text without escapes. `reach` gives the offset
@@ -244,16 +246,7 @@ impl SecretPatterns {
         if has_scheme {
             self.schemes.find_iter(text).filter_map(after_scheme).for_each(|range| f(range, Mask::Stars));
         }
-        if let Some(email) = self.email_rule(text) {
-            email.find_iter(text).for_each(|hit| f(hit.range(), Mask::Stars));
-        }
-    }
-
-    /// Calls `f` with the matches of the user's patterns.
-    pub fn find_custom(&self, text: &[u8], f: &mut dyn FnMut(Range<usize>, Mask)) {
-        for pattern in &self.patterns {
-            find_matches(pattern, text, f);
-        }
+        self.addresses.find(text, f);
     }
 }
 
@@ -320,25 +313,6 @@ fn is_no_prose(text: &[u8], nearby: &NearbyWord) -> bool {
         || !word.iter().all(u8::is_ascii_alphabetic)
 }
 
-/// Calls `f` with the matches of a user's pattern, or with their first groups.
-pub fn find_matches(pattern: &Regex, text: &[u8], f: &mut dyn FnMut(Range<usize>, Mask)) {
-    let mut report = |range: Range<usize>| {
-        if !range.is_empty() {
-            let mask = if in_json_number(text, &range) { Mask::Zero } else { Mask::Stars };
-            f(range, mask);
-        }
-    };
-
-    if pattern.captures_len() == 1 {
-        pattern.find_iter(text).for_each(|hit| report(hit.range()));
-    } else {
-        pattern
-            .captures_iter(text)
-            .filter_map(|groups| groups.get(1))
-            .for_each(|group| report(group.range()));
-    }
-}
-
 /// Whether a range covers an entire number in a JSON text.
 pub fn in_json_number(text: &[u8], range: &Range<usize>) -> bool {
     let number = |b: &u8| matches!(b, b'0'..=b'9' | b'.' | b'-' | b'+' | b'e' | b'E');
@@ -369,7 +343,7 @@ mod tests {
 
     #[test]
     fn every_known_format_finds_its_generated_examples() {
-        let rules = SecretPatterns::new(false, Vec::new(), &[]);
+        let rules = SecretPatterns::default();
         let mut runner = TestRunner::deterministic();
         for format in FORMATS.iter() {
             let examples = proptest::string::string_regex(&format.example).unwrap();
@@ -391,7 +365,7 @@ mod tests {
 
     #[test]
     fn prefilter_skips_no_sentence_with_a_secret() {
-        let rules = SecretPatterns::new(false, Vec::new(), &["--pin".to_owned()]);
+        let rules = SecretPatterns::new(AddressKinds::default(), Vec::new(), &["--pin".to_owned()]);
         let word = r#"(| |"|--|x)(token|password|api key|--pin|is|hunter2)(| |  |=|: |" )"#;
         proptest::proptest!(crate::lexer::seeded(), |(words in proptest::collection::vec(word, 1..4))| {
             let text = words.concat();
@@ -402,7 +376,7 @@ mod tests {
 
     #[test]
     fn prefilter_covers_every_name_with_every_separator() {
-        let rules = SecretPatterns::new(false, Vec::new(), &["door_key".to_owned()]);
+        let rules = SecretPatterns::new(AddressKinds::default(), Vec::new(), &["door_key".to_owned()]);
         for name in secret_names::SUFFIXES.iter().chain(secret_names::WORDS) {
             for key in ["Key", "_key", "-key", ".key", "__KEY"] {
                 assert!(is_found(&rules, &format!("{}=hunter2", name.replace("key", key))), "{name} {key}");

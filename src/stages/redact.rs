@@ -21,9 +21,9 @@ use crate::masking::json_layout::{self, JsonScalar, ScalarKind};
 use crate::masking::mask::{self, SecretSpan, UnescapedLayers, is_whole_word};
 use crate::masking::private_keys;
 use crate::masking::secret_names::{self, NameKind};
-use crate::masking::secret_patterns::{CustomPattern, SecretPatterns};
+use crate::masking::secret_patterns::SecretPatterns;
 use crate::masking::secret_values::is_secret_value;
-use crate::skipping::Requirement;
+use crate::masking::value_patterns::{AddressKinds, CustomPattern};
 use crate::stages::fields::field_path::FieldPath;
 use crate::stages::fields::record_fields;
 use crate::stages::watch::StepList;
@@ -42,6 +42,9 @@ use open_keys::{MAX_KEY_RECORDS, OpenKeys};
 /// A record with more keys gets a full search, which costs less than finding the key at each hit.
 const MAX_SCANNED_KEYS: usize = 64;
 
+/// Limits the search for the copies of short matches in one event.
+const MAX_WORDS: usize = 64;
+
 /// `redact`
 pub const KIND: StageKind = StageKind {
     name: "redact",
@@ -59,7 +62,11 @@ pub struct RedactSettings {
     /// Also mask e-mail addresses.
     #[serde(default)]
     email: bool,
-    /// Regular expressions for additional secrets. If a pattern has groups, only the first group is masked.
+    /// Also mask IPv4 and IPv6 addresses.
+    #[serde(default)]
+    ip: bool,
+    /// Regular expressions for additional secrets. The whole match is masked, unless a group is named `secret`:
+    /// `'order (?P<secret>\d+)'`. A pattern sees each value by itself, so `^` and `$` mean its start and end.
     #[serde(default)]
     patterns: Vec<String>,
     /// Additional names whose values are secret, such as `x-session`. Case, `_` and `-` are ignored, and each matches the end
@@ -69,12 +76,18 @@ pub struct RedactSettings {
     /// Fields whose values are masked wherever the event has them, also in `message` and `raw`.
     #[serde(default)]
     fields: Vec<String>,
-    /// What replaces the values of `fields` and the matches of `patterns`.
+    /// What replaces the values that `fields`, `patterns`, `email` and `ip` select.
     #[serde(default)]
     with: ReplaceWith,
     /// The secret key for `with: hash`, such as `"${HASH_KEY}"`.
     #[serde(default)]
     key: Option<String>,
+}
+
+impl RedactSettings {
+    fn selects_values(&self) -> bool {
+        self.email || self.ip || !self.fields.is_empty() || !self.patterns.is_empty()
+    }
 }
 
 /// What replaces a value.
@@ -101,9 +114,11 @@ fn read_replacement(
             "a hash needs a key, or anyone could test a guess",
             "add `key: \"${HASH_KEY}\"`, with the output of `openssl rand -hex 32`",
         ),
-        (ReplaceWith::Hash, _) if config.fields.is_empty() && config.patterns.is_empty() => {
-            ("with", "there is nothing to hash", "add `fields` or `patterns`; secrets always become stars")
-        }
+        (ReplaceWith::Hash, _) if !config.selects_values() => (
+            "with",
+            "there is nothing to hash",
+            "add `fields`, `patterns`, `email` or `ip`; secrets always become stars",
+        ),
         (ReplaceWith::Hash, Some(key)) => {
             return Some(Replacement::Hash(hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes())));
         }
@@ -155,16 +170,7 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
                 let help = Some("write `+` or `{1,}` instead of `*`".to_owned());
                 diags.error(range, "this pattern matches the empty string", "this pattern", help);
             }
-            Ok(regex) => {
-                let literals = Requirement::of_pattern(pattern)
-                    .to_literals()
-                    .unwrap_or_default()
-                    .texts
-                    .into_iter()
-                    .map(String::from)
-                    .collect();
-                patterns.push(CustomPattern { regex, literals });
-            }
+            Ok(regex) => patterns.push(CustomPattern::new(regex)),
             Err(error) => {
                 let range = settings.range_at(&["patterns", &at.to_string()]);
                 let reason = error.to_string();
@@ -197,22 +203,27 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
         return None;
     }
 
-    let hashed = match replacement {
-        Replacement::Stars => Vec::new(),
-        Replacement::Hash(_) => patterns.drain(..).map(|pattern| pattern.regex).collect(),
+    let addresses = AddressKinds::new(config.email, config.ip);
+    let (rules, chosen) = match replacement {
+        Replacement::Stars => {
+            let chosen = ChosenValues::new(&config.fields, AddressKinds::default(), Vec::new(), replacement);
+            (
+                SecretPatterns::new(addresses, patterns, &config.names),
+                (!config.fields.is_empty()).then_some(chosen),
+            )
+        }
+        Replacement::Hash(_) => {
+            let chosen = ChosenValues::new(&config.fields, addresses, patterns, replacement);
+            (SecretPatterns::new(AddressKinds::default(), Vec::new(), &config.names), Some(chosen))
+        }
     };
-    let has_chosen = !config.fields.is_empty() || !hashed.is_empty();
-    Some(Stage::Map(Box::new(Redact {
-        rules: SecretPatterns::new(config.email, patterns, &config.names),
-        chosen: has_chosen.then(|| ChosenValues::new(&config.fields, hashed, replacement)),
-        open_keys: OpenKeys::default(),
-    })))
+    Some(Stage::Map(Box::new(Redact { rules, chosen, open_keys: OpenKeys::default() })))
 }
 
 /// Builds the stage as `redact: {}` does.
 pub fn with_defaults() -> Stage {
     Stage::Map(Box::new(Redact {
-        rules: SecretPatterns::new(false, Vec::new(), &[]),
+        rules: SecretPatterns::default(),
         chosen: None,
         open_keys: OpenKeys::default(),
     }))
@@ -289,6 +300,7 @@ impl Redact {
             layers: UnescapedLayers::default(),
             found: Vec::new(),
             secrets: Vec::new(),
+            words: Vec::new(),
             masked: 0,
             finds: 0,
             clean_fields: CleanFields::default(),
@@ -358,6 +370,8 @@ struct Redactor<'a> {
     found: Vec<SecretSpan>,
     /// The unescaped secrets masked in the current event.
     secrets: Vec<Vec<u8>>,
+    /// Its short matches of anchored patterns, whose copies count as whole words.
+    words: Vec<Vec<u8>>,
     masked: u64,
     /// The number of searches that have found something, even if it was left for `chosen`.
     finds: u64,
@@ -375,6 +389,7 @@ struct Redactor<'a> {
 impl Redactor<'_> {
     fn redact_row(&mut self, batch: &mut Batch, row: usize, cells: &mut [ColumnCell]) {
         self.secrets.clear();
+        self.words.clear();
         self.row = row;
         let r = batch.rows[row];
         let first = r.fields_start as usize;
@@ -434,6 +449,9 @@ impl Redactor<'_> {
             let is_secret = (is_suspicious || !is_key_searched) && self.is_secret_field(batch, field);
             if !is_key_searched {
                 self.search(batch, field.key);
+            }
+            if !is_secret && self.is_lookalike(batch, field) {
+                continue;
             }
             batch.pairs[at].value = self.redact_value(batch, raw, field.value, is_secret);
 
@@ -496,6 +514,9 @@ impl Redactor<'_> {
             &mut self.layers,
             &mut self.found,
         );
+        if suspicious && self.rules.has_patterns() {
+            self.search_patterns(batch.text.stored(span), span.is_escaped());
+        }
         if pairs.len() <= MAX_SCANNED_KEYS {
             for found in &mut self.found {
                 end_with_pair(found, span, pairs, batch.rows[self.row].message);
@@ -503,6 +524,52 @@ impl Redactor<'_> {
         }
         self.overwrite(batch, span);
         suspicious
+    }
+
+    /// Adds the matches of the custom patterns to `found`.
+    fn search_patterns(&mut self, stored: &[u8], is_escaped: bool) {
+        for pattern in self.rules.patterns() {
+            let first = self.found.len();
+            pattern.search(stored, is_escaped, &mut self.layers, &mut self.found);
+            if !pattern.is_anchored() {
+                continue;
+            }
+
+            for SecretSpan { plain, .. } in &self.found[first..] {
+                if plain.len() < mask::COPY_MIN && self.words.len() < MAX_WORDS && !self.words.contains(plain)
+                {
+                    self.words.push(plain.clone());
+                }
+            }
+        }
+    }
+
+    /// Whether a custom pattern matches a number, by itself or where the record's text has it. Notes it as a secret.
+    fn is_matched_number(&mut self, number: impl ToString) -> bool {
+        if !self.rules.has_patterns() {
+            return false;
+        }
+
+        let text = number.to_string().into_bytes();
+        if self.rules.has_match(&text) {
+            if text.len() < mask::COPY_MIN && self.rules.patterns().iter().any(CustomPattern::is_anchored) {
+                self.words.push(text.clone());
+            }
+            self.secrets.push(text);
+            return true;
+        }
+
+        // The text may have another spelling, such as `12.50`.
+        let parse = |text: &[u8]| std::str::from_utf8(text).ok()?.parse::<f64>().ok();
+        parse(&text).is_some_and(|value| self.secrets.iter().any(|secret| parse(secret) == Some(value)))
+    }
+
+    /// Whether only the name of a field shows that its value is no address.
+    fn is_lookalike(&self, batch: &Batch, field: RecordField) -> bool {
+        let (addresses, Cell::Text(value)) = (self.rules.addresses(), field.value) else { return false };
+        !addresses.is_empty()
+            && addresses.is_lookalike(batch.text.stored(field.key), batch.text.stored(value))
+            && !self.rules.has_match(batch.text.stored(value))
     }
 
     /// Masks the ranges in `found`.
@@ -542,16 +609,21 @@ impl Redactor<'_> {
                 mask::all_values(batch.text.stored(span), &mut self.found);
                 self.overwrite(batch, span);
             }
+            Cell::Json(span) if self.rules.has_patterns() && is_number(batch.text.stored(span)) => {
+                if self.is_matched_number(String::from_utf8_lossy(batch.text.stored(span))) {
+                    return self.redact_value(batch, raw, cell, true);
+                }
+            }
             Cell::Text(span) | Cell::Json(span) if !self.covered(raw, span) => {
                 self.search(batch, span);
             }
             Cell::Int(n) if secret && self.chosen.contains(self.row, n.to_string().as_bytes()) => {}
-            Cell::Int(n) if n != 0 && (secret || self.rules.is_secret_number(n)) => {
+            Cell::Int(n) if n != 0 && (secret || self.is_matched_number(n)) => {
                 self.masked += 1;
                 self.secrets.push(n.to_string().into_bytes());
                 return Cell::Int(0);
             }
-            Cell::Float(n) if n != 0.0 && (secret || self.rules.is_secret_number(n)) => {
+            Cell::Float(n) if n != 0.0 && (secret || self.is_matched_number(n)) => {
                 self.masked += 1;
                 return Cell::Float(0.0);
             }
@@ -640,8 +712,21 @@ impl Redactor<'_> {
             &mut self.layers,
             &mut self.found,
         );
+        if !self.words.is_empty() {
+            mask::find_words(
+                batch.text.stored(span),
+                span.is_escaped(),
+                &self.words,
+                &mut self.layers,
+                &mut self.found,
+            );
+        }
         self.overwrite(batch, span);
     }
+}
+
+fn is_number(json: &[u8]) -> bool {
+    matches!(json, [b'-' | b'0'..=b'9', ..])
 }
 
 /// Shortens a word that starts with a pair's value and runs into later fields, as `abc|status:500` does. Only `parse` knows

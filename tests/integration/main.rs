@@ -78,6 +78,7 @@ mod loki;
 mod long_run;
 mod manual;
 mod many_files;
+mod masking;
 mod mcp;
 mod metrics;
 mod monitor;

@@ -1,4 +1,4 @@
-//! Replaces the values of `fields`, and with `with: hash` the matches of `patterns`, wherever an event has them.
+//! Replaces the values of `fields`, and with `with: hash` those of `patterns`, `email` and `ip`, wherever an event has them.
 //!
 //! * A hash has another length than its value, so each changed text is copied. New texts are never searched again.
 //! * A value counts only as a whole word: the id 42 changes neither `1420` nor `10:42:07`.
@@ -9,19 +9,18 @@ use std::collections::HashSet;
 use std::ops::Range;
 
 use aho_corasick::AhoCorasick;
-use regex::bytes::Regex;
 use ring::hmac;
 
 use crate::event::key_path::KeyPath;
-use crate::event::{Batch, Cell, Span, Value};
+use crate::event::{Batch, Cell, RecordField, Span, Value};
 use crate::masking::json_layout::{JsonLayout, JsonPlace, JsonScalar, ScalarKind};
 use crate::masking::mask::{self, COPY_MIN, SecretSpan, UnescapedLayers, is_whole_word};
-use crate::masking::secret_patterns::find_matches;
 use crate::masking::secret_values::Mask;
+use crate::masking::value_patterns::{AddressKinds, CustomPattern};
 use crate::stages::fields::field_path::{BoundPath, FieldPath};
 use crate::stages::watch::{StepList, Steps};
 
-use super::text_if_invalid_json;
+use super::{is_number, text_if_invalid_json};
 
 /// For more values in one event, building an automaton costs less than a search for each.
 const MAX_SINGLE_SEARCHES: usize = 16;
@@ -37,14 +36,20 @@ pub(super) enum Replacement {
 pub(super) struct ChosenValues {
     fields: Vec<FieldPath>,
     steps: Steps,
-    patterns: Vec<Regex>,
+    addresses: AddressKinds,
+    patterns: Vec<CustomPattern>,
     replacement: Replacement,
 }
 
 impl ChosenValues {
-    pub(super) fn new(fields: &[String], patterns: Vec<Regex>, replacement: Replacement) -> ChosenValues {
+    pub(super) fn new(
+        fields: &[String],
+        addresses: AddressKinds,
+        patterns: Vec<CustomPattern>,
+        replacement: Replacement,
+    ) -> ChosenValues {
         let fields = fields.iter().map(|name| FieldPath::with_wildcards(name)).collect();
-        ChosenValues { fields, steps: Steps::default(), patterns, replacement }
+        ChosenValues { fields, steps: Steps::default(), addresses, patterns, replacement }
     }
 
     pub(super) fn watch(&mut self, list: &mut StepList<'_>) {
@@ -111,8 +116,31 @@ impl BatchValues {
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct ChosenValue {
     text: Vec<u8>,
-    /// A short match of a pattern is replaced only there, and where it is a field's whole value.
-    is_short_match: bool,
+    copies: Copies,
+}
+
+/// The copies of a value that are replaced, from the most to the fewest.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Copies {
+    /// Also those inside a word.
+    All,
+    WholeWords,
+    /// Only those that are a field's whole value.
+    WholeValues,
+}
+
+impl Copies {
+    /// A pattern without anchors finds the copies that fit it by itself.
+    fn of_match(text: &[u8], is_anchored: bool) -> Copies {
+        let is_short = text.len() < COPY_MIN;
+        if is_anchored && !is_short {
+            Copies::All
+        } else if is_anchored || !is_short {
+            Copies::WholeWords
+        } else {
+            Copies::WholeValues
+        }
+    }
 }
 
 impl AsRef<[u8]> for ChosenValue {
@@ -141,7 +169,12 @@ impl EventValues<'_> {
     fn find(&self, text: &[u8], report: &mut dyn FnMut(Range<usize>, Mask)) {
         let mut offer = |value: &ChosenValue, start: usize| {
             let range = start..start + value.text.len();
-            if range.len() == text.len() || !value.is_short_match && is_whole_word(text, &range) {
+            let is_copy = match value.copies {
+                Copies::All => true,
+                Copies::WholeWords => range.len() == text.len() || is_whole_word(text, &range),
+                Copies::WholeValues => range.len() == text.len(),
+            };
+            if is_copy {
                 report(range, Mask::Stars);
             }
         };
@@ -211,45 +244,65 @@ impl<'a> Rewriter<'a> {
         // nginx writes `-` for no user.
         found.retain(|span| !span.plain.iter().all(|byte| byte.is_ascii_punctuation() || *byte == b' '));
         let mut values = Vec::from_iter(
-            found.drain(..).map(|span| ChosenValue { text: span.plain, is_short_match: false }),
+            found.drain(..).map(|span| ChosenValue { text: span.plain, copies: Copies::WholeWords }),
         );
 
         let in_csv = Vec::from_iter(values.iter().filter_map(|value| mask::with_doubled_quotes(&value.text)));
-        values.extend(in_csv.into_iter().map(|text| ChosenValue { text, is_short_match: false }));
+        values.extend(in_csv.into_iter().map(|text| ChosenValue { text, copies: Copies::WholeWords }));
 
-        if !self.chosen.patterns.is_empty() {
-            let own = batch.record_fields(r).iter().map(|pair| pair.value);
+        if !self.chosen.patterns.is_empty() || !self.chosen.addresses.is_empty() {
+            let own = batch.record_fields(r).iter().filter(|pair| !self.is_lookalike(batch, **pair));
+            let own = Vec::from_iter(own.map(|pair| pair.value));
             let others = batch.column_cells(row).into_iter().map(|(_, cell)| cell);
             for cell in [r.raw, r.message].map(Cell::Text).into_iter().chain(own).chain(others) {
                 match cell {
                     Cell::Text(span) | Cell::Json(span) => {
-                        self.find_matches(batch.text.stored(span), span.is_escaped(), &mut found)
+                        self.add_matches(batch.text.stored(span), span.is_escaped(), &mut values)
                     }
-                    Cell::Int(number) => self.find_matches(number.to_string().as_bytes(), false, &mut found),
+                    Cell::Int(number) => self.add_matches(number.to_string().as_bytes(), false, &mut values),
+                    Cell::Float(number) => {
+                        self.add_matches(number.to_string().as_bytes(), false, &mut values)
+                    }
                     _ => {}
                 }
             }
-            values.extend(
-                found.into_iter().map(|span| ChosenValue {
-                    is_short_match: span.plain.len() < COPY_MIN,
-                    text: span.plain,
-                }),
-            );
         }
 
         sort_values(&mut values);
         values
     }
 
-    fn find_matches(&mut self, stored: &[u8], is_escaped: bool, found: &mut Vec<SecretSpan>) {
-        for pattern in &self.chosen.patterns {
+    /// Whether only the name of a field shows that its value is no address.
+    fn is_lookalike(&self, batch: &Batch, field: RecordField) -> bool {
+        let Cell::Text(value) = field.value else { return false };
+        let value = batch.text.stored(value);
+        self.chosen.addresses.is_lookalike(batch.text.stored(field.key), value)
+            && !self.chosen.patterns.iter().any(|pattern| pattern.is_match(value))
+    }
+
+    fn add_matches(&mut self, stored: &[u8], is_escaped: bool, values: &mut Vec<ChosenValue>) {
+        self.for_each_match(stored, is_escaped, &mut |span, is_anchored| {
+            values.push(ChosenValue { copies: Copies::of_match(&span.plain, is_anchored), text: span.plain });
+        });
+    }
+
+    /// Calls `f` with each address and each match, and with whether its pattern is anchored.
+    fn for_each_match(&mut self, stored: &[u8], is_escaped: bool, f: &mut dyn FnMut(SecretSpan, bool)) {
+        let ChosenValues { addresses, patterns, .. } = self.chosen;
+        let mut found = Vec::new();
+        if !addresses.is_empty() {
             mask::search_with(
-                &|text, report| find_matches(pattern, text, report),
+                &|text, report| addresses.find(text, report),
                 stored,
                 is_escaped,
                 &mut self.layers,
-                found,
+                &mut found,
             );
+            found.drain(..).for_each(|span| f(span, false));
+        }
+        for pattern in patterns {
+            pattern.search(stored, is_escaped, &mut self.layers, &mut found);
+            found.drain(..).for_each(|span| f(span, pattern.is_anchored()));
         }
     }
 
@@ -276,7 +329,13 @@ impl<'a> Rewriter<'a> {
             if !is_ordinary_key(batch.text.stored(key), values) {
                 batch.pairs[pair].key = self.rewrite(batch, key, values);
             }
-            batch.pairs[pair].value = self.rewrite_cell(batch, batch.pairs[pair].value, values);
+
+            let field = batch.pairs[pair];
+            let is_chosen =
+                matches!(field.value, Cell::Text(span) if values.contains(batch.text.stored(span)));
+            if is_chosen || !self.is_lookalike(batch, field) {
+                batch.pairs[pair].value = self.rewrite_cell(batch, field.value, values);
+            }
         }
         for (field, cell) in batch.column_cells(row) {
             // A built-in number keeps its type, and only happens to be equal.
@@ -310,9 +369,7 @@ impl<'a> Rewriter<'a> {
     fn rewrite_cell(&mut self, batch: &mut Batch, cell: Cell, values: &EventValues<'_>) -> Cell {
         let number = match cell {
             Cell::Text(span) => return Cell::Text(self.rewrite(batch, span, values)),
-            Cell::Json(span) if matches!(batch.text.stored(span), [b'-' | b'0'..=b'9', ..]) => {
-                batch.text.stored(span).to_vec()
-            }
+            Cell::Json(span) if is_number(batch.text.stored(span)) => batch.text.stored(span).to_vec(),
             Cell::Json(span) => {
                 let new = self.rewrite(batch, span, values);
                 return text_if_invalid_json(batch, Cell::Json(new));
@@ -364,7 +421,7 @@ impl<'a> Rewriter<'a> {
             &mut self.layers,
             &mut places,
         );
-        self.find_matches(stored, is_escaped, &mut places);
+        self.for_each_match(stored, is_escaped, &mut |span, _| places.push(span));
         if places.is_empty() {
             return places;
         }

@@ -283,8 +283,9 @@ fn both_halves_of_a_line_wrapped_secret_are_masked() {
 
 #[test]
 fn email_patterns_and_names_are_masked_if_configured() {
-    let stage =
-        redact(json!({"email": true, "patterns": ["CUST-[0-9]+", "order (\\d+)"], "names": ["X-Session"]}));
+    let stage = redact(
+        json!({"email": true, "patterns": ["CUST-[0-9]+", "order (?P<secret>\\d+)"], "names": ["X-Session"]}),
+    );
     for text in [
         "mail «bob.b+x@mail.example.org», «CUST-42» order «17» done",
         "x_session=«abc» xsession: «abc» {\"x-session\":\"«abc»\"}",
@@ -304,8 +305,11 @@ fn patterns_match_each_field_separately() {
 
 #[test]
 fn json_broken_by_a_pattern_becomes_text() {
-    let stage = redact(json!({"patterns": ["\"k\":.*"]}));
+    let stage = redact(json!({"patterns": ["k.*end"]}));
     let mut batch = json_batch(&[r#"{"o":{"k":1},"z":2}"#]);
+    let line = batch.text.push(br#"{"k":1} end"#);
+    batch.rows[0].raw = line;
+    batch.pairs[0].value = Cell::Json(line.slice(0, 7));
     apply(&stage, &mut batch);
     assert!(matches!(batch.pairs[0].value, Cell::Text(_)));
 }

@@ -1,0 +1,207 @@
+//! What `redact` finds on request, and the routes that mask by default.
+
+use std::net::{Ipv4Addr, Ipv6Addr};
+
+use serde_json::{Value, json};
+
+use crate::harness::choices::Choices;
+use crate::harness::{mcpp, test_dir, write_file};
+
+/// The start of `printf a@b.org | openssl dgst -sha256 -hmac k`.
+const HASHED_MAIL: &str = "59abf5ed32ecd348";
+
+/// Each line's event after `redact`, and its raw text.
+fn redact(settings: &Value, lines: &[String]) -> Vec<(Value, String)> {
+    let dir = test_dir();
+    write_file(dir.path(), "in.log", lines.join("\n") + "\n");
+    let pipeline = json!({
+        "sources": { "in": { "file": { "paths": ["in.log"] } } },
+        "stages": [{ "parse": { "format": "auto", "multiline": "off" } }, { "redact": settings }],
+        "sinks": {
+            "events": { "file": { "path": "events.ndjson", "id": false } },
+            "raw": { "file": { "path": "raw.log", "format": "raw" } },
+        },
+    });
+    write_file(dir.path(), "p.yaml", pipeline.to_string());
+    mcpp(["run", "p.yaml", "--once"]).current_dir(dir.path()).output().assert_code(0);
+
+    let read = |name: &str| std::fs::read_to_string(dir.path().join(name)).unwrap();
+    let (events, raw) = (read("events.ndjson"), read("raw.log"));
+    assert_eq!((events.lines().count(), raw.lines().count()), (lines.len(), lines.len()));
+    events
+        .lines()
+        .map(|line| serde_json::from_str(line).unwrap())
+        .zip(raw.lines().map(str::to_owned))
+        .collect()
+}
+
+fn with_stars_and_hashes(settings: Value) -> [Value; 2] {
+    let mut hashing = settings.clone();
+    hashing["with"] = json!("hash");
+    hashing["key"] = json!("k");
+    [settings, hashing]
+}
+
+/// Asserts that exactly the text between `«` and `»` is replaced.
+#[track_caller]
+fn assert_masks(settings: Value, marked: &[&str]) {
+    let lines = Vec::from_iter(marked.iter().map(|line| line.replace(['«', '»'], "")));
+    let mut wrong = Vec::new();
+    for settings in with_stars_and_hashes(settings) {
+        let replacement = if settings["with"] == "hash" { "[0-9a-f]{16}" } else { r"\*+" };
+        for (line, (event, raw)) in marked.iter().zip(redact(&settings, &lines)) {
+            let parts = Vec::from_iter(line.split(['«', '»']));
+            let kept = Vec::from_iter(parts.iter().step_by(2).map(|part| regex::escape(part)));
+            let expected = regex::Regex::new(&format!("^{}$", kept.join(replacement))).unwrap();
+            let has_secret = parts.iter().skip(1).step_by(2).any(|secret| event.to_string().contains(secret));
+            if !expected.is_match(&raw) || has_secret {
+                wrong.push(format!("{line} became {raw} and {event}"));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn a_pattern_masks_its_whole_match_unless_a_group_is_named_secret() {
+    assert_masks(
+        json!({ "patterns": [r"\b(\d{4}[ -]?){3}\d{4}\b", r"(order|bill) (?P<secret>[X-Z]+)|REF-\w+"] }),
+        &["paid with «4111111111111111» and «5500 0055 5555 5559»", "order «XYZ» is «REF-x1» now"],
+    );
+}
+
+#[test]
+fn a_match_stays_within_its_json_value() {
+    assert_masks(
+        json!({ "patterns": [r"\S+@\S+", r"sid=(?P<secret>\S+)", r#""pin":"(?P<secret>\w+)""#] }),
+        &[
+            r#"{"msg":"sent","to":["«ann@x»","«bob@y»"],"n":1,"z":"kept"}"#,
+            r#"{"msg":"got sid=«xyz»","z":"kept"}"#,
+            r#"{"msg":"ok","user":{"pin":"«qrs»","z":"kept"}}"#,
+        ],
+    );
+}
+
+#[test]
+fn the_copies_of_an_anchored_match_are_masked_as_words() {
+    assert_masks(
+        json!({ "patterns": [r"^x\d\d$", r"^(?P<secret>y{8})\d{4}$"] }),
+        &[
+            r#"level=info msg="got «x12», not xx1 or x34" code=«x12»"#,
+            r#"level=info msg="paid by «yyyyyyyy»1234" card=«yyyyyyyy»1234"#,
+        ],
+    );
+}
+
+#[test]
+fn an_anchored_pattern_finds_a_value_at_any_depth_and_its_copies() {
+    let mut choices = Choices(7);
+    let mut cards = Vec::new();
+    let mut lines = Vec::new();
+    for _ in 0..200 {
+        let card = 4_111_000_000_000_000 + choices.below(1 << 30) as u64;
+        let mut value = choices.pick(&[&json!(card), &json!(card.to_string())]).clone();
+        for _ in 0..choices.below(5) {
+            value = match choices.below(5) {
+                0 | 1 => json!({ "a": "say \"kept\"", "b": value }),
+                2 | 3 => json!([true, value]),
+                _ => json!(json!({ "c": value }).to_string()),
+            };
+        }
+
+        let message = choices.pick(&["paid", &format!("paid with {card} today")]).to_owned();
+        let mut line = json!({ "msg": message, "payment": value, "other": "12345678901234567" }).to_string();
+        match choices.below(4) {
+            0 => line = line.replace("\"4111", "\"\\u0034111"),
+            1 if value.is_number() => {
+                line = format!("level=info msg=\"{message}\" card={card} other=12345678901234567")
+            }
+            _ => {}
+        }
+        cards.push(card.to_string());
+        lines.push(line);
+    }
+
+    for settings in with_stars_and_hashes(json!({ "patterns": [r"^\d{16}$"] })) {
+        for ((event, raw), (card, line)) in redact(&settings, &lines).iter().zip(cards.iter().zip(&lines)) {
+            let both = format!("{event} {raw}");
+            assert!(!both.contains(&card[1..]), "{line} became {both}");
+            assert_eq!(both.matches("12345678901234567").count(), 2, "{both}");
+            assert_eq!(both.matches("kept").count(), 2 * line.matches("kept").count(), "{both}");
+            assert!(!line.starts_with('{') || serde_json::from_str::<Value>(raw).is_ok(), "{raw}");
+        }
+    }
+}
+
+#[test]
+fn a_number_that_a_pattern_finds_by_its_key_is_masked_in_its_field() {
+    let lines = [r#"{"msg":"ok","pin":4711,"n":5}"#, "level=info msg=ok pin=4711 n=5"].map(str::to_owned);
+    for settings in with_stars_and_hashes(json!({ "patterns": [r"pin\W+(?P<secret>\d+)"] })) {
+        for (event, raw) in redact(&settings, &lines) {
+            assert!(!format!("{event} {raw}").contains("4711"), "{event} {raw}");
+            assert_eq!(event["n"].to_string().trim_matches('"'), "5");
+        }
+    }
+}
+
+#[test]
+fn ip_addresses_are_masked_in_every_setting() {
+    let mut choices = Choices(11);
+    let mut lines = Vec::new();
+    for around in
+        ["from @", "from @.", "peer=@, ok", "addr:@ left", "(@)", "net @/24", "from @: reset", "a\\n@"]
+    {
+        for _ in 0..20 {
+            let ipv4 = Ipv4Addr::from([(); 4].map(|()| choices.below(256) as u8));
+            let mut groups = [(); 8].map(|()| (choices.below(2) * choices.below(1 << 16)) as u16);
+            groups[0] = choices.pick(&[0x2001, 0x2a02, 0xfd12, 0xfe80]);
+            for address in [ipv4.to_string(), Ipv6Addr::from(groups).to_string()] {
+                lines.push(around.replace('@', &format!("«{address}»")));
+            }
+        }
+    }
+    lines.extend(
+        [
+            "connect «10.0.0.7»:8080 and [«2001:db8::1»]:443 and «fe80::1»%eth0",
+            "client «::1» or «::ffff:10.0.0.7» or «0:0:0:0:0:0:0:1»:54321",
+            "curl -v «10.0.0.9»",
+            "GET http://«192.168.1.1»/a via db/«10.1.2.3»:5432 HIER_DIRECT/«10.9.8.7»",
+            r#"{"msg":"in","hops":["«10.0.0.1»",{"by":"«2001:DB8::FF»"}]}"#,
+        ]
+        .map(str::to_owned),
+    );
+    assert_masks(json!({ "ip": true }), &Vec::from_iter(lines.iter().map(String::as_str)));
+}
+
+#[test]
+fn what_only_looks_like_an_ip_address_stays() {
+    assert_masks(
+        json!({ "ip": true }),
+        &[
+            "at 2026-01-05T10:42:07.123+01:00, 10:42:07:: and 05/Jan/2026:10:42:07 took 1:02:03",
+            "mac 00:1a:2b:3c:4d:5e and 00:1a:2b:ff:fe:3c:4d:5e and 001a.2b3c.4d5e",
+            "in std::vec::Vec, f64::add, Face::add, dead::beef, a::b, <T>::f32, ::abc, test.py::1 and x[::2]",
+            "running v1.2.3.4, version 1.2.3.4, 1.2.3.4-rc1, 1.2.3, 1.3.6.1.4.1 and 10.0.19045.1",
+            "agent Mozilla/5.0 Chrome/120.0.0.0 OPR/106.0.0.0",
+        ],
+    );
+
+    let line = r#"{"msg":"up","app_version":"1.2.3.4","peer":"10.0.0.7"}"#.to_owned();
+    for settings in with_stars_and_hashes(json!({ "ip": true, "patterns": ["^x$"] })) {
+        let (event, _) = redact(&settings, std::slice::from_ref(&line)).remove(0);
+        assert!(event["app_version"] == "1.2.3.4" && event["peer"] != "10.0.0.7", "{event}");
+    }
+}
+
+#[test]
+fn an_address_has_the_same_hash_everywhere() {
+    let lines =
+        [r#"{"msg":"a@b.org from 10.0.0.7","to":["a@b.org"],"peer":"10.0.0.7","next":"10.0.0.8"}"#
+            .to_owned()];
+    let (event, _) =
+        redact(&json!({ "email": true, "ip": true, "with": "hash", "key": "k" }), &lines).remove(0);
+
+    assert_eq!(event["to"], json!([HASHED_MAIL]));
+    assert_eq!(event["message"], format!("{HASHED_MAIL} from {}", event["peer"].as_str().unwrap()));
+    assert_ne!(event["peer"], event["next"]);
+}
