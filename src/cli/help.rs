@@ -39,7 +39,7 @@ const HEADINGS: [(&str, &str, &str); 17] = [
         "Filters",
         "filter whole-record level where grep exclude tool tools after-context before-context context fail-on",
     ),
-    ("logs", "Output", "format output timestamps utc zone color no-color quiet redact to header"),
+    ("logs", "Output", "format output timestamps utc zone color no-color quiet redact to no-redact header"),
     ("analyze", "Report", "compare assert format output top color"),
     (
         "deploy",

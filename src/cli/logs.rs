@@ -59,7 +59,7 @@ Examples:
   docker logs -t NAME 2>&1 | mcpp logs -
   mcpp logs --file 'logs/*.log' old.log.gz --since 24h --format json > export.json
   mcpp logs server.log --where 'tool.duration > 500ms' --tools
-  mcpp logs --all --follow --redact --to https://logs.example.com/mcp-platform
+  mcpp logs --all --follow --to https://logs.example.com/mcp-platform
   mcpp logs --backend kubernetes --namespace mcp-servers --all --follow --level warn";
 
 /// Matches tool events, with or without a tool name. It is joined to other conditions with `and`.
@@ -139,10 +139,13 @@ pub struct LogsArgs {
     /// Write to this file instead of standard output.
     #[arg(long, short, value_name = "FILE")]
     pub output: Option<PathBuf>,
-    /// Send records to this HTTP server instead, as NDJSON batches with retries: https://host/path. Add --redact to
-    /// mask secrets first.
+    /// Send records to this HTTP server instead, as NDJSON batches with retries: https://host/path. Secrets are
+    /// masked as with --redact.
     #[arg(long, value_name = "URL")]
     pub to: Option<String>,
+    /// Send secrets to the server of --to unmasked.
+    #[arg(long, requires = "to", conflicts_with = "redact", hide_short_help = true)]
+    pub no_redact: bool,
     /// Add a header to --to requests, such as "Authorization: Bearer TOKEN"; {deployment} and other fields are replaced
     /// by their values.
     #[arg(long, value_name = "NAME: VALUE", requires = "to")]
@@ -372,7 +375,13 @@ impl LogsArgs {
     }
 
     /// Translates the flags to a request for the records of `inputs`. The error is a usage message.
-    fn to_request(&self, inputs: Inputs, period: Period, env: LogsEnvironment) -> Result<LogRequest, String> {
+    fn to_request(
+        &self,
+        mut inputs: Inputs,
+        period: Period,
+        env: LogsEnvironment,
+    ) -> Result<LogRequest, String> {
+        inputs.lines.masks_secrets |= self.to.is_some() && !self.no_redact;
         let shutdown = if self.to.is_some() && !self.follow { forward::SHUTDOWN_TIMEOUT } else { "20s" };
         let request = inputs.into_request("logs", period.since, self.extent());
         let mut request = self.declare_question(request.within(period).shutdown_timeout(shutdown));

@@ -1,10 +1,12 @@
 //! What `redact` finds on request, and the routes that mask by default.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
+use std::path::Path;
 
 use serde_json::{Value, json};
 
 use crate::harness::choices::Choices;
+use crate::harness::mock_server::{HttpReply, MockServer};
 use crate::harness::{mcpp, test_dir, write_file};
 
 /// The start of `printf a@b.org | openssl dgst -sha256 -hmac k`.
@@ -204,4 +206,73 @@ fn an_address_has_the_same_hash_everywhere() {
     assert_eq!(event["to"], json!([HASHED_MAIL]));
     assert_eq!(event["message"], format!("{HASHED_MAIL} from {}", event["peer"].as_str().unwrap()));
     assert_ne!(event["peer"], event["next"]);
+}
+
+const SECRET_LINE: &str =
+    r#"{"level":"error","msg":"failed with password=hunter2hunter2","tool":"login","error":"no"}"#;
+
+#[test]
+fn logs_are_sent_masked_unless_told_otherwise() {
+    for (flags, has_secret) in [(&[][..], false), (&["--redact"], false), (&["--no-redact"], true)] {
+        let server = MockServer::start(|_| HttpReply::status(200));
+        mcpp(["logs", "-", "--to", &server.url()]).args(flags).stdin(SECRET_LINE).output().assert_code(0);
+
+        let sent = String::from_utf8(server.requests().remove(0).body).unwrap();
+        assert!(sent.contains("failed with") && sent.contains("hunter2") == has_secret, "{flags:?}: {sent}");
+    }
+}
+
+/// The lines of a top-level key of a pipeline file.
+fn section(pipeline: &str, key: &str) -> String {
+    let mut lines = pipeline.lines().skip_while(|line| *line != format!("{key}:"));
+    let first = lines.next();
+    let rest = lines.take_while(|line| !line.starts_with(char::is_alphabetic));
+    first.into_iter().chain(rest).map(|line| format!("{line}\n")).collect()
+}
+
+#[test]
+fn every_ready_made_pipeline_that_stores_or_sends_masks() {
+    const ONLY_SHOWING: [&str; 4] = ["blackhole", "console", "prometheus", "summary"];
+    let storing = mcpp::sinks::KINDS.iter().map(|kind| kind.name).filter(|name| !ONLY_SHOWING.contains(name));
+    let storing = regex::Regex::new(&format!(r"(?m)^    ({}):", Vec::from_iter(storing).join("|"))).unwrap();
+
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let shipped = ["pipelines/*.yaml", "packaging/*/pipeline.yaml"]
+        .into_iter()
+        .flat_map(|pattern| glob::glob(root.join(pattern).to_str().unwrap()).unwrap());
+    let mut checked = 0;
+    for path in shipped.map(Result::unwrap) {
+        let text = std::fs::read_to_string(&path).unwrap();
+        let (stages, sinks) = (section(&text, "stages"), section(&text, "sinks"));
+        if !storing.is_match(&sinks) {
+            continue;
+        }
+
+        let dir = test_dir();
+        write_file(dir.path(), "p.yaml", format!("sources: {{ in: {{ stdin: {{}} }} }}\n{stages}{sinks}"));
+        let run = mcpp(["run", "p.yaml", "--once", "--dry-run"]).env("AWS_EC2_METADATA_DISABLED", "true");
+        let done = run.current_dir(dir.path()).stdin(SECRET_LINE).output().assert_code(0);
+        let sent = done.text();
+        assert!(sent.contains(" <- ") && !sent.contains("hunter2"), "{}: {sent}", path.display());
+        checked += 1;
+    }
+    assert!(checked > 20, "{checked}");
+}
+
+#[test]
+fn every_pipeline_of_the_chart_with_sinks_masks() {
+    let templates = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/helm/mcpp/templates");
+    let shared = std::fs::read_to_string(templates.join("_helpers.tpl")).unwrap();
+    assert!(shared.contains("{{- define \"mcpp.stages\" -}}\n- redact: {}\n"));
+
+    let texts = glob::glob(templates.join("*.yaml").to_str().unwrap()).unwrap();
+    let texts = texts.map(|path| std::fs::read_to_string(path.unwrap()).unwrap());
+    let with_sinks = Vec::from_iter(texts.filter(|text| text.contains("\nsinks:")));
+    assert!(!with_sinks.is_empty());
+    for stages in with_sinks.iter().map(|text| section(text, "stages")) {
+        assert!(
+            stages.contains("\n  - redact: {}\n") || stages.contains("include \"mcpp.stages\""),
+            "{stages}"
+        );
+    }
 }

@@ -13,6 +13,8 @@ stages:
   - drop: mcpp_cluster
   {{- end }}
   - extract: tools
+  {{- /* Other producers may write to the topic. */}}
+  - redact: {}
 sinks: {{- include "mcpp.sinks" . | nindent 2 }}
 {{- end }}
 
