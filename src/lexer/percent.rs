@@ -47,6 +47,25 @@ pub fn is_unreserved(text: &[u8]) -> bool {
     text.iter().all(|byte| UNRESERVED[usize::from(*byte)])
 }
 
+/// Whether a URL parser or a server resolves this decoded segment of a path, instead of taking it as a name.
+pub fn is_dot_segment(segment: &[u8]) -> bool {
+    matches!(segment, b"." | b"..")
+}
+
+/// Changes an encoded segment of a path that would lead elsewhere: an empty one becomes `none`, and the dots of `.`
+/// and `..` become `_`. That includes those between encoded slashes and before `;`, which some servers resolve too.
+pub fn confine_segment(segment: &mut Vec<u8>) {
+    let decoded: Vec<u8> = percent_encoding::percent_decode(segment).collect();
+    let mut parts = decoded.split(|byte| matches!(byte, b'/' | b'\\' | b';'));
+
+    if parts.clone().all(<[u8]>::is_empty) {
+        *segment = b"none".to_vec();
+    } else if parts.any(is_dot_segment) {
+        let text = String::from_utf8_lossy(segment);
+        *segment = text.replace("%2e", "_").replace("%2E", "_").replace('.', "_").into_bytes();
+    }
+}
+
 /// Decodes text. A `%` without two hexadecimal digits stays.
 pub fn decode(text: &str) -> Vec<u8> {
     percent_decode_str(text).collect()

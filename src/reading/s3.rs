@@ -274,7 +274,7 @@ async fn fetch(
     for start in (0..object.size).step_by(PART_BYTES as usize) {
         let length = PART_BYTES.min(object.size - start);
         let get = async || {
-            let mut request = bucket.request(Method::GET, &object.key);
+            let mut request = bucket.request(Method::GET, &object.key)?;
             if length < object.size {
                 request = request.header(RANGE, format!("bytes={start}-{}", start + length - 1));
                 request = object.e_tag.iter().fold(request, |request, tag| request.header(IF_MATCH, tag));

@@ -72,7 +72,8 @@ pub const KIND: SinkKind = SinkKind {
 #[serde(deny_unknown_fields)]
 pub struct HttpSettings {
     /// Destination URL: `https://host/path`. Fields in braces are replaced by their values, except in the host name:
-    /// `https://host/logs/{deployment}`.
+    /// `https://host/logs/{deployment}`. Values are percent-encoded. A segment of the path that would be empty becomes `none`,
+    /// and the dots of `.` and `..` become `_`.
     pub url: String,
     /// HTTP method.
     #[serde(default)]
@@ -317,11 +318,6 @@ fn read_header(name: &str, value: &str, given: &Settings<'_>, diags: &mut Diags)
     })
 }
 
-/// Appends a value to a header, replacing control characters with spaces.
-fn escape_header_value(value: &[u8], out: &mut Vec<u8>) {
-    out.extend(value.iter().map(|&byte| if byte < b' ' || byte == 0x7f { b' ' } else { byte }));
-}
-
 /// Idempotency keys of requests that the server may still be processing, because they have had no final response.
 /// Each has the time of its first 409 response.
 #[derive(Debug, Default)]
@@ -369,7 +365,7 @@ impl HttpSink {
         let url = match &self.url {
             Some(url) => url.clone(),
             None => {
-                let text = values.render(&self.pattern, crate::lexer::percent::encode_into)?;
+                let text = values.render_url(&self.pattern)?;
                 Url::parse(&String::from_utf8_lossy(&text))
                     .map_err(|why| rejected(&format!("invalid URL: {why}")))?
             }
@@ -385,7 +381,7 @@ impl HttpSink {
             let value = match &header.constant {
                 Some(value) => value.clone(),
                 None => {
-                    let text = values.render(&header.value, escape_header_value)?;
+                    let text = values.render_header(&header.value)?;
                     let mut value = HeaderValue::from_bytes(text.trim_ascii())
                         .map_err(|_| rejected(&format!("invalid value for header {}", header.name)))?;
                     value.set_sensitive(true);

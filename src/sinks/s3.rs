@@ -134,7 +134,7 @@ impl S3 {
         // With `Content-Encoding`, clients would unpack a download and keep its name.
         let mut put = self
             .bucket
-            .request(Method::PUT, &format!("{}{name}{extension}", request.group()))
+            .request(Method::PUT, &format!("{}{name}{extension}", request.group()))?
             .header(CONTENT_TYPE, content_type)
             .header(CONTENT_SHA256, digits)
             .body(body);

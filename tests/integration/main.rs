@@ -72,6 +72,7 @@ mod last_read;
 mod level_scales;
 mod listeners;
 mod log_services;
+mod log_text;
 mod logs;
 mod logstash;
 mod loki;

@@ -7,7 +7,7 @@ use reqwest::{Method, RequestBuilder, Url};
 use serde::Deserialize;
 
 use crate::config::{Diags, Settings};
-use crate::lexer::percent::{encode_unless, is_unreserved, percent_encode};
+use crate::lexer::percent::{encode_unless, is_dot_segment, is_unreserved, percent_encode};
 use crate::output::http_client::settings::AuthName;
 use crate::output::http_client::{
     AuthChoice, ConnectionSettings, EndpointAddress, HttpClient, HttpResponse, SHORT_RESPONSE_LIMIT, aws,
@@ -151,12 +151,18 @@ impl Bucket {
         Some(Bucket { display_url: client.display_url(&address.url), client, url: address.url })
     }
 
-    /// Starts a request for an object.
-    pub fn request(&self, method: Method, key: &str) -> RequestBuilder {
+    /// Starts a request for an object. No URL can name a key with the folder `.` or `..`.
+    pub fn request(&self, method: Method, key: &str) -> Result<RequestBuilder, RequestError> {
+        if key.split('/').any(|folder| is_dot_segment(folder.as_bytes())) {
+            let reason =
+                "its key has the folder `.` or `..`, which leads elsewhere; rename the object".to_owned();
+            return Err(RequestError::Rejected { status: None, reason });
+        }
+
         let key = encode_unless(key, |_, byte| byte == b'/' || is_unreserved(&[byte]));
         let mut url = self.url.clone();
         url.set_path(&format!("{}/{key}", self.url.path().trim_end_matches('/')));
-        self.client.request(method, url)
+        Ok(self.client.request(method, url))
     }
 
     /// Sends a request, and reads up to `limit` bytes of a successful response.
@@ -274,7 +280,8 @@ mod tests {
             let node = FlagSources::default().to_tree(&settings);
             let given = Settings { node: &node, dir: "".as_ref() };
             let bucket = Bucket::new(given.decode().unwrap(), &given, &mut Diags::default()).unwrap();
-            let request = bucket.request(Method::PUT, "a b/%2e%2e/c?+").build().unwrap();
+            let request = bucket.request(Method::PUT, "a b/%2e%2e/c?+").unwrap().build().unwrap();
+            assert!(bucket.request(Method::GET, "a/../../other/b").is_err());
             assert_eq!(request.url().as_str(), format!("{start}/a%20b/%252e%252e/c%3F%2B"));
         }
     }

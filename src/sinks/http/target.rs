@@ -3,6 +3,7 @@
 //! * An event's group holds only the values of these fields. A token next to a field therefore never reaches the spool
 //!   or a dead letter, and stored events are sent with the currently configured URL and headers.
 //! * A field that was not configured when the group was written is read from the events themselves.
+//! * A field's value never changes the number of segments in a URL's path, and never leads out of its segment.
 //! * The first release's group format, one rendered URL or header per line, is also accepted.
 
 use std::collections::HashMap;
@@ -76,27 +77,94 @@ impl<'a> TargetValues<'a> {
         TargetValues::Named { values, request }
     }
 
-    /// Renders the URL or the next header, applying `escape` to field values.
-    pub(super) fn render(
+    /// Renders the URL.
+    pub(super) fn render_url(&mut self, pattern: &UrlTemplate) -> Result<Vec<u8>, RequestError> {
+        let mut url = UrlWriter::default();
+        self.render(pattern, &mut |piece| match piece {
+            RenderedPiece::Text(text) => url.push_text(text),
+            RenderedPiece::Value(value) => url.push_value(value),
+        })?;
+        url.end_segment();
+        Ok(url.done)
+    }
+
+    /// Renders the next header. The control characters of a value become spaces.
+    pub(super) fn render_header(&mut self, pattern: &UrlTemplate) -> Result<Vec<u8>, RequestError> {
+        let mut out = Vec::new();
+        self.render(pattern, &mut |piece| match piece {
+            RenderedPiece::Text(text) => out.extend_from_slice(text),
+            RenderedPiece::Value(value) => {
+                out.extend(value.iter().map(|&byte| if byte.is_ascii_control() { b' ' } else { byte }));
+            }
+        })?;
+        Ok(out)
+    }
+
+    fn render(
         &mut self,
         pattern: &UrlTemplate,
-        escape: impl Fn(&[u8], &mut Vec<u8>),
-    ) -> Result<Vec<u8>, RequestError> {
+        write: &mut dyn FnMut(RenderedPiece<'_>),
+    ) -> Result<(), RequestError> {
         let (values, request) = match self {
-            TargetValues::Rendered(parts) => return Ok(parts.next().unwrap_or_default().as_bytes().to_vec()),
+            TargetValues::Rendered(parts) => {
+                write(RenderedPiece::Text(parts.next().unwrap_or_default().as_bytes()));
+                return Ok(());
+            }
             TargetValues::Named { values, request } => (values, *request),
         };
-        let mut out = Vec::new();
         for piece in pattern.template.pieces() {
             match piece {
-                TemplatePiece::Text(text) => out.extend_from_slice(text.as_bytes()),
+                TemplatePiece::Text(text) => write(RenderedPiece::Text(text.as_bytes())),
                 TemplatePiece::Field(field) => match values.get(field.name().as_bytes()) {
-                    Some(value) => escape(value, &mut out),
-                    None => escape(common_value(request, field)?.as_bytes(), &mut out),
+                    Some(value) => write(RenderedPiece::Value(value)),
+                    None => write(RenderedPiece::Value(common_value(request, field)?.as_bytes())),
                 },
             }
         }
-        Ok(out)
+        Ok(())
+    }
+}
+
+/// A part of a URL or a header.
+enum RenderedPiece<'a> {
+    /// The user's text.
+    Text(&'a [u8]),
+    /// A field's value, not yet escaped.
+    Value(&'a [u8]),
+}
+
+/// Joins a URL. It judges each segment as a whole, because adjacent fields and text can form `..` together.
+#[derive(Default)]
+struct UrlWriter {
+    done: Vec<u8>,
+    segment: Vec<u8>,
+    segment_has_value: bool,
+    is_past_path: bool,
+}
+
+impl UrlWriter {
+    fn push_text(&mut self, text: &[u8]) {
+        for &byte in text {
+            if matches!(byte, b'/' | b'\\' | b'?' | b'#') {
+                self.end_segment();
+                self.done.push(byte);
+                self.is_past_path |= matches!(byte, b'?' | b'#');
+            } else {
+                self.segment.push(byte);
+            }
+        }
+    }
+
+    fn push_value(&mut self, value: &[u8]) {
+        percent::encode_into(value, &mut self.segment);
+        self.segment_has_value = true;
+    }
+
+    fn end_segment(&mut self) {
+        if std::mem::take(&mut self.segment_has_value) && !self.is_past_path {
+            percent::confine_segment(&mut self.segment);
+        }
+        self.done.append(&mut self.segment);
     }
 }
 

@@ -67,8 +67,8 @@ fn bodies_are_lines_or_an_array_or_one_event() {
 fn rendered(request: &Request, url: &str, header: &str) -> Result<(String, String), RequestError> {
     let pattern = |text: &str| UrlTemplate::new(Template::parse(text).unwrap());
     let mut values = TargetValues::from_request(request);
-    let url = values.render(&pattern(url), crate::lexer::percent::encode_into)?;
-    let header = values.render(&pattern(header), escape_header_value)?;
+    let url = values.render_url(&pattern(url))?;
+    let header = values.render_header(&pattern(header))?;
     Ok((String::from_utf8(url).unwrap(), String::from_utf8(header).unwrap()))
 }
 
