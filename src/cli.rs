@@ -31,6 +31,7 @@ pub mod logs;
 pub mod metrics;
 pub mod monitor;
 pub mod overview;
+mod printing;
 mod progress;
 pub mod query;
 pub mod relay;
@@ -51,15 +52,15 @@ pub mod tools;
 mod web;
 
 use std::ffi::OsString;
-use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 
 use clap::{ArgMatches, Args, Command, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::checkpoint::locations;
+use crate::lexer::controls;
 use crate::relay::child;
-use crate::telemetry::follow_status::clear_status_line;
 use error::{CommandError, CommandResult, fail, usage};
+use printing::{init_logging, print, print_data, print_notice, print_painted, print_to_stderr};
 
 pub use crate::engine::exit_code::{DONE, FAILED, INTERRUPTED, UNDELIVERED};
 
@@ -241,13 +242,20 @@ pub fn main(args: impl IntoIterator<Item = OsString>, commit: &str) -> u8 {
         Ok(matches) => matches,
         Err(error) => {
             let code = if error.use_stderr() { USAGE } else { DONE };
-            // A closed pipe during --help is not an error.
-            drop(error.print());
+            // clap quotes an argument as it is, and a pattern of the shell can make one of any file's name.
+            if error.use_stderr()
+                && args.iter().any(|arg| arg.to_string_lossy().contains(controls::is_control))
+            {
+                print_to_stderr(&error.render().to_string());
+            } else {
+                // A closed pipe during --help is not an error.
+                drop(error.print());
+            }
             if let Some(variable) = env_vars::offending_variable(&error, &args) {
-                eprintln!("mcpp: the value comes from the environment variable {variable}");
+                print_notice(&format!("the value comes from the environment variable {variable}"));
             }
             if let Some(hint) = kubectl_flags::hint(&args) {
-                eprintln!("mcpp: {hint}");
+                print_notice(&hint);
             }
             return code;
         }
@@ -343,40 +351,6 @@ fn command_without_layout() -> Command {
     env_vars::bind(Cli::command(), "MCPP_")
 }
 
-/// Initialises mcpp's own log: one line per entry on stderr.
-fn init_logging(filter: &str) {
-    use tracing_subscriber::EnvFilter;
-    let filter = EnvFilter::try_new(filter).unwrap_or_else(|_| EnvFilter::new("warn"));
-    // kube warns at each connection to a cluster whose certificate is not verified, and logs the errors that it returns.
-    let filter = "kube_client=off".parse().into_iter().fold(filter, EnvFilter::add_directive);
-    let colour = io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
-    let started = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(|| LogWriter)
-        .with_ansi(colour)
-        .with_target(false)
-        .try_init();
-    // Only a second call in one process (in tests) fails; the first subscriber then stays.
-    drop(started);
-}
-
-/// Writes log entries to stderr; on a terminal each takes the place of a status line.
-struct LogWriter;
-
-impl Write for LogWriter {
-    fn write(&mut self, entry: &[u8]) -> io::Result<usize> {
-        let stderr = io::stderr();
-        // A blocked terminal must not block a redirected log.
-        let _guard = stderr.is_terminal().then(clear_status_line);
-        stderr.lock().write_all(entry)?;
-        Ok(entry.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        io::stderr().flush()
-    }
-}
-
 /// Resolves the data directory of `mcpp run` for other commands. An explicit directory must exist.
 fn existing_data_dir(named: Option<&Path>) -> Result<PathBuf, CommandError> {
     if let Some(dir) = named.filter(|dir| !dir.is_dir()) {
@@ -391,25 +365,9 @@ fn required_data_dir(named: Option<&Path>) -> Result<PathBuf, CommandError> {
         .ok_or_else(|| fail("no data directory: HOME is not set; name one with --data-dir"))
 }
 
-/// Writes to stdout. A closed pipe counts as success.
-fn print(text: &str) -> u8 {
-    match io::stdout().lock().write_all(text.as_bytes()) {
-        Ok(()) => DONE,
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => DONE,
-        Err(error) => fail(&format!("cannot write to stdout: {error}")).print(),
-    }
-}
-
 /// Runs `work` on a detached thread. Exits with an error if the thread cannot be spawned.
 fn in_background(work: impl FnOnce() + Send + 'static) {
     if let Err(cause) = std::thread::Builder::new().spawn(work) {
         std::process::exit(fail(&format!("cannot spawn a thread: {cause}")).print().into());
     }
-}
-
-/// Prints a message to stderr, clearing the status line first.
-fn print_notice(message: &str) {
-    let _guard = clear_status_line();
-    // A closed terminal must not keep a command from undoing its changes.
-    drop(writeln!(io::stderr(), "mcpp: {message}"));
 }

@@ -6,6 +6,7 @@
 
 pub mod ansi;
 pub mod client_entry;
+pub mod controls;
 pub mod csv;
 pub mod date_order;
 pub mod escape;

@@ -269,6 +269,31 @@ fn pure_modules_use_no_clocks_files_or_sockets() {
     assert_eq!(wrong, Vec::<String>::new());
 }
 
+/// Each of these escapes control characters, or writes no text from a log.
+const PRINTING: &[&str] = &[
+    "cli/diagnostics.rs",
+    "cli/printing.rs",
+    "cli/progress.rs",
+    "cli/status/live_screen.rs",
+    "cli/tap.rs",
+    "engine/dry_run.rs",
+    "output/dead_letter.rs",
+    "sinks/blackhole.rs",
+    "telemetry/follow_status.rs",
+    "tui/screen.rs",
+];
+
+#[test]
+fn only_the_files_that_escape_write_to_the_terminal() {
+    let writes =
+        Regex::new(r"\be?print(ln)?!|write(ln)?!\([\w:]*std(out|err)\(\)|std(out|err)\(\)\.(lock|write)")
+            .unwrap();
+    let others = sources()
+        .into_iter()
+        .filter(|(name, text)| !PRINTING.contains(&name.as_str()) && writes.is_match(&code(text)));
+    assert_eq!(Vec::from_iter(others.map(|(name, _)| name)), Vec::<String>::new());
+}
+
 #[test]
 fn only_one_file_names_the_yaml_parser() {
     let users: Vec<String> = sources()

@@ -8,7 +8,10 @@ use clap::{Args, ValueEnum};
 use super::inputs::{InputFlags, InputReader};
 use super::run_report::report_obstacles;
 use super::terminal::{ColorFlag, has_colour, terminal_width};
-use super::{CommandError, CommandResult, DONE, USAGE, diagnostics, fail, print, print_notice, usage};
+use super::{
+    CommandError, CommandResult, DONE, USAGE, diagnostics, fail, print_data, print_notice, print_painted,
+    print_to_stderr, usage,
+};
 use crate::analyze::assertion::Assertion;
 use crate::analyze::baseline::{Baseline, pair_servers, shifted};
 use crate::analyze::collector::Collector;
@@ -23,7 +26,7 @@ use crate::event::{CallSignal, Nanos, unix_now};
 use crate::reading::arguments::{Arguments, Subject};
 use crate::reading::inputs::Inputs;
 use crate::reading::{Period, ReadOutcome};
-use crate::text::human::{READABLE_ALIASES, blank_controls};
+use crate::text::human::READABLE_ALIASES;
 use crate::text::json_yaml::to_json;
 use crate::wording::count;
 
@@ -245,7 +248,8 @@ pub fn run(args: &AnalyzeArgs) -> CommandResult {
 
 fn write(args: &AnalyzeArgs, report: &Report, title: &str) -> CommandResult {
     let is_stdout = args.output.is_none();
-    let (width, colours) = (terminal_width().filter(|_| is_stdout), is_stdout && has_colour(args.color));
+    let width = terminal_width().filter(|_| is_stdout);
+    let colours = is_stdout && args.format == ReportFormat::Text && has_colour(args.color);
     let text = match args.format {
         ReportFormat::Text => text::to_table(report, TextStyle { top: args.top, width, colours }),
         ReportFormat::Json => to_json(report),
@@ -253,7 +257,9 @@ fn write(args: &AnalyzeArgs, report: &Report, title: &str) -> CommandResult {
         ReportFormat::Markdown => text::to_markdown(report, args.top),
         ReportFormat::Html => html::render(report, title),
     };
-    let Some(path) = &args.output else { return Ok(print(&text)) };
+    let Some(path) = &args.output else {
+        return Ok(if colours { print_painted(&text) } else { print_data(&text) });
+    };
     std::fs::write(path, text).map_err(|cause| fail(&format!("cannot write {}: {cause}", path.display())))?;
     Ok(DONE)
 }
@@ -265,7 +271,7 @@ fn judge(assertion: &Assertion, report: &Report, analysis: &mut Analysis<'_>) {
         let tools = count(verdict.broken.len() as u64, "tool");
         let title = format!("mcpp: {} is false for {tools}", assertion.as_str());
         let style = TextStyle { top: usize::MAX, width: None, colours: false };
-        eprint!("{}", text::tools_table(&title, &verdict.broken, style));
+        print_to_stderr(&text::tools_table(&title, &verdict.broken, style));
         analysis.account.has_match = true;
         return;
     }
@@ -273,11 +279,7 @@ fn judge(assertion: &Assertion, report: &Report, analysis: &mut Analysis<'_>) {
     let mut obstacles = Vec::new();
     if let Some(first) = verdict.unknown.first() {
         let tools = count(verdict.unknown.len() as u64, "tool");
-        let example = blank_controls(&format!(
-            "{} of {}",
-            first.tool.as_deref().unwrap_or("an unnamed one"),
-            first.server
-        ));
+        let example = format!("{} of {}", first.tool.as_deref().unwrap_or("an unnamed one"), first.server);
         obstacles.push(format!(
             "it is not decided for {tools}, such as {example}, whose log lacks a value; `mcpp doctor` says how to log it, or allow that as in `not exists(p95) or p95 < 2s`"
         ));

@@ -185,7 +185,7 @@ fn to_summary(one: &DeploymentHealth) -> String {
 }
 
 fn to_text(seen: &Observations, report: &PerformanceReport, width: Option<usize>) -> String {
-    let line = |text: String| wrap(&blank_controls(&text), width);
+    let line = |text: String| wrap(&text, width);
     let mut text = String::from_iter(seen.deployments.iter().map(to_summary));
     text += if report.bottlenecks.is_empty() { "\nNo bottleneck found.\n" } else { "" };
     for found in &report.bottlenecks {

@@ -126,7 +126,7 @@ pub fn run(args: &BenchmarkArgs) -> CommandResult {
         let load =
             Load { calls, duration: args.duration, concurrency: args.concurrency, timeout: args.timeout };
         if std::io::stderr().is_terminal() {
-            let names = Vec::from_iter(load.calls.iter().map(|call| blank_controls(&call.tool))).join(", ");
+            let names = Vec::from_iter(load.calls.iter().map(|call| call.tool.as_str())).join(", ");
             let time = human::duration(nanos(load.duration));
             print_notice(&format!("calling {names} for {time}; Ctrl-C ends early"));
         }
@@ -165,13 +165,10 @@ fn choose_calls(server: &FoundServer, named: Vec<ToolCall>) -> Result<Vec<ToolCa
         let Some(tool) = offered.iter().find(|tool| tool.name == call.tool) else {
             let help = suggest::help(&call.tool, offered.iter().map(|tool| tool.name.as_str()));
             let help = help.unwrap_or_else(|| "it offers none".to_owned());
-            return Err(fail(&blank_controls(&format!("{name} has no tool '{}'; {help}", call.tool))));
+            return Err(fail(&format!("{name} has no tool '{}'; {help}", call.tool)));
         };
         for missing in required_arguments(tool).filter(|key| call.arguments.get(key).is_none()) {
-            print_notice(&blank_controls(&format!(
-                "{} requires the argument '{missing}'; add it to --args",
-                tool.name
-            )));
+            print_notice(&format!("{} requires the argument '{missing}'; add it to --args", tool.name));
         }
     }
     if !named.is_empty() {
@@ -260,7 +257,7 @@ fn to_table(server: &FoundServer, load: &Load, measured: &Measurements, is_stopp
         if let Some(cause) = results.top_cause() {
             let line =
                 format!("✗ {}, {} of {failed} failures: {}", call.tool, grouped(cause.count), cause.latest.1);
-            failures += &wrap(&blank_controls(&line), width);
+            failures += &wrap(&line, width);
         }
     }
     let usage = &measured.usage;

@@ -12,8 +12,8 @@ use super::engine_flags::{EngineBackend, EngineFlags};
 use super::rollouts::{RolloutFlags, left_behind_text};
 use super::status::parse_seconds;
 use super::{
-    BAD_FILE, CommandError, CommandResult, DONE, diagnostics, fail, print, print_notice, required_data_dir,
-    usage,
+    BAD_FILE, CommandError, CommandResult, DONE, diagnostics, fail, print_data, print_notice,
+    required_data_dir, usage,
 };
 use crate::alerts::scale_query;
 use crate::deploy::configuration::{self, ConfigValues};
@@ -30,7 +30,6 @@ use crate::deploy::template::TemplateDirs;
 use crate::deploy::{Deployer, Intent, env_file};
 use crate::plan::files::read_file;
 use crate::platform::deployment::parse_size;
-use crate::text::human::blank_controls;
 use crate::trends;
 
 const EXAMPLES: &str = "\
@@ -293,8 +292,8 @@ impl DeployArgs {
     fn variables(&self) -> Result<Vec<(String, String)>, CommandError> {
         let mut variables = Vec::new();
         for path in &self.env_file {
-            let file = env_file::read(path).map_err(|why| fail(&blank_controls(&why)))?;
-            file.notes.iter().for_each(|note| print_notice(&blank_controls(note)));
+            let file = env_file::read(path).map_err(|why| fail(&why))?;
+            file.notes.iter().for_each(|note| print_notice(note));
             variables.extend(file.variables);
         }
         variables.extend(parse_pairs("--env", &self.env)?);
@@ -302,7 +301,7 @@ impl DeployArgs {
     }
 
     fn to_request(&self) -> Result<DeployRequest, CommandError> {
-        let failed = |why: String| fail(&blank_controls(&why));
+        let failed = |why: String| fail(&why);
         let values = ConfigValues {
             config: parse_pairs("--config", &self.config)?,
             env: self.variables()?,
@@ -463,7 +462,7 @@ pub fn run(args: &DeployArgs) -> CommandResult {
         let host = Host::current(false).map_err(|why| fail(&why))?;
         let Rendered { text, notes } = render(target, &request, group.as_ref(), &host, args.rollout.drain)?;
         notes.iter().for_each(|note| print_notice(&mask(note)));
-        return Ok(print(&text));
+        return Ok(print_data(&text));
     }
     let (engine, flags) = (EngineFlags { host: args.host.clone(), backend: args.backend }, &args.rollout);
     let intent = Intent::Deploy(args.name.as_ref().unwrap_or(&request.template_name).clone());

@@ -11,7 +11,6 @@ use crate::plan::LoadError;
 use crate::reading::LogReadError;
 use crate::telemetry::error_chain;
 use crate::telemetry::follow_status::clear_status_line;
-use crate::text::human::clean;
 
 /// Prints the findings to stderr.
 pub(super) fn print_report(report: &Report) {
@@ -66,21 +65,16 @@ pub(super) fn describe(error: &LoadError) -> String {
 /// Maximum number of directory entries compared with a misspelt name.
 const MAX_CANDIDATES: usize = 1000;
 
-/// Finds a similarly named sibling of a missing file; the name is sanitised for the terminal.
+/// Finds a similarly named sibling of a missing file.
 pub(super) fn similar_name(path: &Path) -> Option<String> {
     let name = path.file_name()?.to_str().filter(|name| !is_pattern(Path::new(name)))?;
     let directory =
         path.parent().filter(|directory| !directory.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let entries = fs::read_dir(directory).ok()?.flatten().take(MAX_CANDIDATES);
     let names: Vec<String> = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
-    suggest::near_miss(name, names.iter().map(String::as_str)).map(|near| display_path(Path::new(near)))
+    suggest::near_miss(name, names.iter().map(String::as_str)).map(str::to_owned)
 }
 
 pub(super) fn is_pattern(part: &Path) -> bool {
     part.to_string_lossy().contains(['*', '?', '['])
-}
-
-/// Sanitises a path for the terminal.
-pub(super) fn display_path(path: &Path) -> String {
-    clean(path.to_string_lossy().as_bytes(), true).replace('\n', "␤")
 }

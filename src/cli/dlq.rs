@@ -18,9 +18,11 @@ use crate::plan::{CheckOptions, Plan};
 use crate::sorting::SharedSort as _;
 use crate::telemetry::error_chain;
 use crate::text::human::READABLE_ALIASES;
+use crate::text::human::blank_controls;
 
 use super::{
-    CommandError, CommandResult, DONE, UNDELIVERED, USAGE, diagnostics, fail, print, signals, usage,
+    CommandError, CommandResult, DONE, UNDELIVERED, USAGE, diagnostics, fail, print, print_notice, signals,
+    usage,
 };
 use locations::{
     DataDirFlag, DlqDirectory, DlqScope, directories, directory_of, load, report_io_error, warn_if_none,
@@ -275,7 +277,7 @@ fn replay(args: &DlqReplayArgs) -> CommandResult {
     files::rotate(&dir, &args.sink).map_err(report_io_error(&dir))?;
     for file in files::files(&dir, &args.sink).map_err(report_io_error(&dir))? {
         let on_unsendable = |number, why| {
-            eprintln!("mcpp: {}: cannot replay dead letter {number}: {why}", file.display());
+            print_notice(&format!("{}: cannot replay dead letter {number}: {why}", file.display()));
         };
         replay.resend_file(&file, on_unsendable).map_err(|error| match error {
             ReplayError::File(cause) => report_io_error(&file)(cause),
@@ -384,7 +386,7 @@ fn truncate_to_seconds(time: &str) -> &str {
 }
 
 fn one_line(text: &str) -> String {
-    let text: String = text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
+    let text = blank_controls(text);
     match text.char_indices().nth(200) {
         Some((at, _)) => format!("{}…", &text[..at]),
         None => text,

@@ -13,7 +13,7 @@ use super::engine_flags;
 use super::inputs::targets::{describe_misses, explain_paths};
 use super::inputs::{InputFlags, InputReader, one_host};
 use super::terminal::{ColorFlag, has_colour};
-use super::{CommandError, CommandResult, fail, print, print_notice, usage};
+use super::{CommandError, CommandResult, fail, print_notice, print_painted, usage};
 use crate::coverage::Evidence;
 use crate::engine::exit_code::{Ending, FinalAccount};
 use crate::engine_watch::ProbeSettings;
@@ -138,14 +138,17 @@ pub fn run(args: &DoctorArgs) -> CommandResult {
         }
 
         let summary = Summary::collect(&reports, &engine, backend).await?;
-        let code =
-            if args.fix { summary.write_fixes()? } else { print(&summary.to_text(has_colour(args.color))) };
+        let code = if args.fix {
+            summary.write_fixes()?
+        } else {
+            print_painted(&summary.to_text(has_colour(args.color)))
+        };
         Ok(code.max(account.exit_code()))
     })
 }
 
 fn show(args: &DoctorArgs, reports: &[DoctorReport], layouts: &Layouts, code: u8) -> CommandResult {
-    Ok(print(&match args.format {
+    Ok(print_painted(&match args.format {
         DeploymentFormat::Json => to_output(reports, layouts),
         DeploymentFormat::Text => {
             let colours = has_colour(args.color);

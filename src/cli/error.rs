@@ -2,9 +2,8 @@
 
 use std::fmt::Display;
 
+use super::printing::{print_to_stderr, to_notice};
 use super::{FAILED, USAGE};
-
-use crate::telemetry::follow_status::clear_status_line;
 
 /// The exit code of a command that ran to its end, or the error that stopped it.
 pub type CommandResult = Result<u8, CommandError>;
@@ -32,7 +31,7 @@ impl CommandError {
     /// An error with one line per message.
     pub(super) fn new(code: u8, messages: impl IntoIterator<Item = impl Display>) -> CommandError {
         CommandError {
-            text: messages.into_iter().map(|message| format!("mcpp: {message}\n")).collect(),
+            text: messages.into_iter().map(|message| to_notice(&message.to_string())).collect(),
             code,
         }
     }
@@ -55,8 +54,7 @@ impl CommandError {
 
     /// Prints the error and returns its exit code.
     pub(super) fn print(self) -> u8 {
-        let _guard = clear_status_line();
-        eprint!("{}", self.text);
+        print_to_stderr(&self.text);
         self.code
     }
 }

@@ -37,7 +37,7 @@ pub fn run(args: &ImportArgs) -> CommandResult {
     print_report(&report);
     let Some(pipeline) = pipeline else { return Ok(BAD_FILE) };
     let text = comments(&report) + &pipeline;
-    let Some(path) = &args.output else { return Ok(super::print(&text)) };
+    let Some(path) = &args.output else { return Ok(super::print_data(&text)) };
     match write_new(path, &text) {
         Ok(()) => Ok(DONE),
         Err(cause) => Err(fail(&format!("cannot create {}: {cause}; choose another path", path.display()))),

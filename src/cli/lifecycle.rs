@@ -10,7 +10,7 @@ use super::changes::{self, Terminal, report_launched};
 use super::deployments::selection::SelectionFlags;
 use super::engine_flags::{self, EngineFlags};
 use super::status::parse_seconds;
-use super::{CommandError, CommandResult, DONE, deployments, fail, print, print_notice};
+use super::{CommandError, CommandResult, DONE, deployments, fail, print, print_notice, print_to_stderr};
 use crate::deploy::host::Host;
 use crate::deploy::lifecycle::{Chosen, StopOptions};
 use crate::deploy::{Deployer, Intent};
@@ -171,6 +171,6 @@ fn confirm(question: &str) -> bool {
     if !stdin.is_terminal() {
         return false;
     }
-    eprint!("{question} [y/N] ");
+    print_to_stderr(&format!("{question} [y/N] "));
     stdin.read_line(&mut answer).is_ok() && matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
 }

@@ -767,9 +767,9 @@ fn print_tail_hint(args: &LogsArgs, env: LogsEnvironment) {
     } else {
         "records"
     };
-    eprintln!(
-        "mcpp: showing the last {DEFAULT_TAIL} {unit}; use --tail all, --tail N or --since TIME for more"
-    );
+    print_notice(&format!(
+        "showing the last {DEFAULT_TAIL} {unit}; use --tail all, --tail N or --since TIME for more"
+    ));
 }
 
 /// Says why a terminal shows fewer records than its user may expect.
@@ -789,9 +789,9 @@ fn explain_output(args: &LogsArgs, env: LogsEnvironment, outcome: &ReadOutcome) 
         && !args.input.quiet
     {
         let lines = if has_skipped { "the".to_owned() } else { read.to_string() };
-        eprintln!(
-            "mcpp: none of {lines} lines matches; patterns are case-sensitive unless they start with (?i)"
-        );
+        print_notice(&format!(
+            "none of {lines} lines matches; patterns are case-sensitive unless they start with (?i)"
+        ));
     }
 }
 

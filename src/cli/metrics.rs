@@ -15,7 +15,7 @@ use super::inputs::targets::{describe_misses, explain_paths};
 use super::inputs::{InputFlags, InputReader, one_host};
 use super::run_report::report_watcher;
 use super::status::parse_interval;
-use super::{CommandResult, deployments, fail, print, print_notice, usage};
+use super::{CommandResult, deployments, fail, print_data, print_notice, usage};
 use crate::config::ListenAddress;
 use crate::engine_watch::ProbeSettings;
 use crate::event::unix_now;
@@ -160,7 +160,7 @@ fn show_recordings(args: &MetricsArgs, arguments: &Arguments, period: Period) ->
     if !account.is_whole() {
         print_notice("the counts are partial: not all of the input was read");
     }
-    Ok(print(&text).max(account.exit_code()))
+    Ok(print_data(&text).max(account.exit_code()))
 }
 
 async fn serve(args: &MetricsArgs, period: Period, listen: SocketAddr) -> CommandResult {
@@ -222,5 +222,5 @@ async fn show(args: &MetricsArgs, period: Period) -> CommandResult {
         }
         all
     });
-    Ok(print(&text).max(calls.account.exit_code()))
+    Ok(print_data(&text).max(calls.account.exit_code()))
 }

@@ -17,7 +17,6 @@ use crate::platform::mcp::{self, McpError, ToolListing};
 use crate::platform::probe::{LABEL, ProbeError, Prober};
 use crate::platform::{Deployment, SharedBackend};
 use crate::sorting::SharedSort as _;
-use crate::text::human::blank_controls;
 
 /// The id of `--header`, whose variable is not that of `logs --to`.
 pub(super) const SERVER_HEADER: &str = "server_header";
@@ -88,7 +87,7 @@ impl ServerFlags {
         match listed {
             Ok(offer) => Ok(FoundServer { name, url, offer, container: None }),
             Err(error) => {
-                let message = blank_controls(&format!("{} {error}", url.unwrap_or(name)));
+                let message = format!("{} {error}", url.unwrap_or(name));
                 let hint = advice(&error, "add them with --header").map(|advice| format!("  {advice}\n"));
                 Err(CommandError::new(FAILED, [message]).with_hint(&hint.unwrap_or_default()))
             }

@@ -545,12 +545,12 @@ pub(super) fn to_table(
     text.extend(all.iter().map(|seen| problem_lines(seen, &name_of(seen), width, colours)));
     for seen in all.iter().filter(|_| detail.detailed) {
         for pod in pods(seen) {
-            text += &wrap(&human::blank_controls(&format!("📦 {}: {pod}", name_of(seen))), width);
+            text += &wrap(&format!("📦 {}: {pod}", name_of(seen)), width);
         }
         let parts = Vec::from_iter(open_sessions(seen).into_iter().chain(clients(seen)));
         if !parts.is_empty() {
             let line = format!("👥 {}: {}", name_of(seen), parts.join("; "));
-            text += &wrap(&human::blank_controls(&line), width);
+            text += &wrap(&line, width);
         }
     }
     if all.iter().any(DeploymentHealth::only_runs) {
@@ -560,7 +560,7 @@ pub(super) fn to_table(
         seen.health.of(Rule::NotAnswering).is_none_or(|found| found.severity == Severity::Hung)
     }) {
         if let Some(Err(error)) = &seen.probe {
-            text += &wrap(&human::blank_controls(&format!("– {}: {error}", name_of(seen))), width);
+            text += &wrap(&format!("– {}: {error}", name_of(seen)), width);
         }
     }
     text
@@ -578,7 +578,7 @@ pub(super) fn problem_lines(
     }
 
     let (sign, _) = humanize::level(seen.health.level()).split_once(' ').unwrap_or_default();
-    let reasons = human::blank_controls(&format!("{sign} {name}: {}", seen.health.reasons().join("; ")));
+    let reasons = format!("{sign} {name}: {}", seen.health.reasons().join("; "));
     let painted = String::from_iter(
         wrap(&reasons, width).lines().map(|line| colour_of(seen).paint(line, colours) + "\n"),
     );
@@ -586,7 +586,7 @@ pub(super) fn problem_lines(
 }
 
 fn cause_lines(seen: &DeploymentHealth, width: Option<usize>) -> String {
-    let line = |cause: &str| wrap(&format!("   {}", human::blank_controls(&mask_text(cause))), width);
+    let line = |cause: &str| wrap(&format!("   {}", mask_text(cause)), width);
     seen.health.causes().into_iter().map(line).collect()
 }
 

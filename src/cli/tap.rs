@@ -13,9 +13,9 @@ use crate::checkpoint::data_dir::is_running;
 use crate::config::suggest;
 use crate::engine;
 use crate::engine::tap::protocol::{CONTROL, MAX_REQUEST_BYTES, TapReply, TapRequest, with_socket_path};
+use crate::lexer::controls::escape_bytes;
 use crate::plan::files::read_file;
 use crate::plan::{CheckOptions, Plan};
-use crate::text::human::clean_bytes;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -128,7 +128,7 @@ fn print_events(stream: UnixStream, mut remaining: u64) -> io::Result<CommandRes
             }
         }
         if is_terminal {
-            line = clean_bytes(&line);
+            line = escape_bytes(&line);
         }
         io::stdout().write_all(&line)?;
         remaining -= 1;

@@ -13,7 +13,6 @@ use crate::event::time_resolution::DefaultZone;
 use crate::event::{Nanos, time};
 use crate::monitor::{MonitorEvent, MonitorReporter};
 use crate::text::human::READABLE_ALIASES;
-use crate::text::human::clean;
 
 const TIME_FORMAT: &str = "%Y-%m-%d %H:%M:%S";
 
@@ -96,10 +95,10 @@ impl Timeline {
     }
 
     fn print_entry(self, at: Nanos, event: &str, subject: &str, text: &str, mut fields: Value) {
-        let safe = clean(text.trim_end().as_bytes(), true).replace('\n', "\n    ");
+        let indented = text.trim_end().replace('\n', "\n    ");
         let line = match self.format {
             TimelineFormat::Text => {
-                format!("{}  {:<10} [{subject}] {safe}\n", self.show(at), event.replace('_', " "))
+                format!("{}  {:<10} [{subject}] {indented}\n", self.show(at), event.replace('_', " "))
             }
             TimelineFormat::Json => {
                 fields["time"] = time::to_rfc3339(at).into();
@@ -108,7 +107,7 @@ impl Timeline {
                 format!("{fields}\n")
             }
             TimelineFormat::Log => {
-                return tracing::info!(target: "mcpp::status", "{event} [{subject}] {safe}");
+                return tracing::info!(target: "mcpp::status", "{event} [{subject}] {indented}");
             }
         };
         print(&line);

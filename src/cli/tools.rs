@@ -142,7 +142,7 @@ fn to_table(
     };
     let server = [&offer.server.name, &offer.server.version].map(|text| text.as_deref().map(truncate));
     let server = server.into_iter().flatten().collect::<Vec<_>>().join(" ");
-    let server = if server.is_empty() { server } else { format!(" ({})", human::blank_controls(&server)) };
+    let server = if server.is_empty() { server } else { format!(" ({server})") };
     let (count, took) = (offer.tools.len(), offer.took.as_millis());
     let (size, source) =
         (sizes.iter().sum(), url.as_ref().map(|url| format!(" from {url}")).unwrap_or_default());

@@ -15,6 +15,7 @@ use super::diagnostic::{Finding, Severity};
 use super::expand::Secrets;
 use super::secret_masking::mask_source;
 use super::source_files::{SourceFile, SourceFiles};
+use crate::lexer::controls::{escape, is_control};
 use crate::sorting::SharedSort as _;
 
 /// Report width if the output is not a terminal.
@@ -96,13 +97,13 @@ impl Report {
             let file = self.files.file_at(finding.range.start);
             if let Some(file) = file.filter(|_| finding.label.is_empty()) {
                 let line = file.line_column(finding.range.start).line;
-                let _ = writeln!(out, "  ⚠ {}:{line}: {}", file.name, finding.message);
+                let _ = writeln!(out, "  ⚠ {}:{line}: {}", escape(&file.name), escape(&finding.message));
                 continue;
             }
             let rendered = RenderedFinding::new(finding, file);
             // If rendering fails, still show the message. Writing to a `String` cannot fail.
             if handler.render_report(&mut out, &rendered).is_err() {
-                let _ = writeln!(out, "{}", finding.message);
+                let _ = writeln!(out, "{}", rendered.message);
             }
             out.push('\n');
         }
@@ -192,17 +193,18 @@ impl RenderedFinding {
             _ => None,
         };
         let hidden = place.is_some();
+        let message =
+            place.map_or_else(|| finding.message.clone(), |place| format!("{place}: {}", finding.message));
         RenderedFinding {
-            message: place
-                .map_or_else(|| finding.message.clone(), |place| format!("{place}: {}", finding.message)),
-            label: finding.label.clone(),
-            help: finding.help.clone(),
+            message: escape(&message).into_owned(),
+            label: escape(&finding.label).into_owned(),
+            help: finding.help.as_ref().map(|help| escape(help).into_owned()),
             severity: match finding.severity {
                 Severity::Error => miette::Severity::Error,
                 Severity::Warning => miette::Severity::Warning,
             },
             source: (!hidden).then(|| SingleLineFile {
-                name: name.to_owned(),
+                name: escape(name).into_owned(),
                 text: without_controls(&mask_source(text)),
             }),
             range: begin..end,
@@ -251,9 +253,16 @@ impl SourceCode for SingleLineFile {
 
 /// Replaces control characters for terminal output, preserving byte offsets.
 fn without_controls(text: &str) -> String {
-    text.chars()
-        .map(|c| if c.is_ascii_control() && !matches!(c, '\n' | '\t' | '\r') { '?' } else { c })
-        .collect()
+    let mut out = String::with_capacity(text.len());
+    for (at, c) in text.char_indices() {
+        let is_layout = matches!(c, '\n' | '\t') || text[at..].starts_with("\r\n");
+        if is_control(c) && !is_layout {
+            out.extend(std::iter::repeat_n('?', c.len_utf8()));
+        } else {
+            out.push(c);
+        }
+    }
+    out
 }
 
 impl fmt::Display for RenderedFinding {

@@ -1,13 +1,14 @@
 //! A dry run: everything is read and encoded, nothing is sent or saved.
 
 use std::borrow::Cow;
-use std::io::Write;
+use std::io::{IsTerminal, StdoutLock, Write};
 use std::sync::{Arc, Mutex};
 
 use serde_json::Value;
 
 use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, Event, Schema};
+use crate::lexer::controls::escape_bytes;
 use crate::metrics::{ExpositionFormat, MetricsSnapshot};
 use crate::output::metric_sink::MetricSink;
 use crate::output::network_sink::{NetworkSink, RequestFrame};
@@ -64,9 +65,14 @@ impl MetricSink for DryRunMetrics {
         let _guard = ConsoleStream::Stdout.reader().clear_progress();
         let mut out = std::io::stdout().lock();
         let text = ExpositionFormat::Text.encode(&last);
-        let written = writeln!(out, "{} <-", self.name).and_then(|()| out.write_all(&text));
+        let written = writeln!(out, "{} <-", self.name).and_then(|()| write_shown(&mut out, &text));
         Box::pin(std::future::ready(written.map_err(stdout_error)))
     }
+}
+
+/// Writes exact bytes to a pipe or a file, and escaped ones to a terminal.
+fn write_shown(out: &mut StdoutLock<'_>, text: &[u8]) -> std::io::Result<()> {
+    if out.is_terminal() { out.write_all(&escape_bytes(text)) } else { out.write_all(text) }
 }
 
 /// Converts a stdout write error.
@@ -91,7 +97,7 @@ impl DryRunSink {
                     remote.dead_letter_body(&RequestFrame { frame, header: head, body })
                 }
             };
-            out.write_all(&body)?;
+            write_shown(&mut out, &body)?;
             if !body.ends_with(b"\n") {
                 out.write_all(b"\n")?;
             }

@@ -29,6 +29,7 @@ use crate::event::escape::escape_into;
 use crate::event::time::TimeWriter;
 use crate::event::unix_now;
 use crate::event::{EventId, EventKey, Nanos, json};
+use crate::lexer::controls::escape_bytes;
 
 pub mod files;
 
@@ -115,7 +116,7 @@ impl DeadLetters {
             // Others can read the logs, and logged dead letters cannot be replayed anyway.
             let frame = letter.frame.map(|frame| LetterFrame { group: "", header: b"", body: None, ..frame });
             encode(&DeadLetter { frame, ..*letter }, unix_now(), &mut line);
-            return io::stderr().lock().write_all(&line);
+            return io::stderr().lock().write_all(&escape_bytes(&line));
         };
         encode(letter, unix_now(), &mut line);
         let mut open = self.open.lock().unwrap_or_else(|e| e.into_inner());

@@ -61,7 +61,7 @@ const MAX_REMEMBERED_LINES: usize = 3_000_000;
 #[derive(Debug, thiserror::Error)]
 pub enum DownloadError {
     /// An address or an object is unusable.
-    #[error("cannot read {}: {reason}", url.escape_debug())]
+    #[error("cannot read {url}: {reason}")]
     Unreadable {
         /// Its address.
         url: String,
@@ -255,8 +255,7 @@ async fn list(bucket: &Bucket, prefix: &str, need: ObjectNeed<'_>) -> Result<Vec
         let listed = objects.len();
         objects.retain(is_named);
         if objects.len() < listed {
-            let (others, prefix) =
-                (crate::wording::count((listed - objects.len()) as u64, "object"), prefix.escape_debug());
+            let others = crate::wording::count((listed - objects.len()) as u64, "object");
             tracing::warn!(
                 "skipping {others} beside the folder or object `{prefix}`; lengthen the prefix to read those"
             );

@@ -266,5 +266,5 @@ pub fn exec_server(arguments: &[OsString]) -> RelayError {
 }
 
 fn program_error(program: &OsString, cause: io::Error) -> RelayError {
-    RelayError::Program { program: program.to_string_lossy().escape_debug().to_string(), cause }
+    RelayError::Program { program: program.to_string_lossy().into_owned(), cause }
 }

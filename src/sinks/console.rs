@@ -20,13 +20,12 @@ use crate::event::time::to_rfc3339;
 use crate::event::time_resolution::DefaultZone;
 use crate::event::unix_now;
 use crate::event::{BoxFuture, Event, FieldDemand, NO_TIME, Schema};
+use crate::lexer::controls::escape_bytes;
 use crate::output::line_format::{LineFormat, has_no_line};
 use crate::output::time_merge::{FrameQueue, LastFrames, MergeError, TimeMerge};
 use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, SendError, Sink, SinkKind};
 use crate::text::event_fields::check_time_is_kept;
-use crate::text::human::{
-    CallLine, DisplayZone, Human, Printer, READABLE_ALIASES, clean_bytes, escape_json_controls,
-};
+use crate::text::human::{CallLine, DisplayZone, Human, Printer, READABLE_ALIASES};
 
 mod call_view;
 mod context_view;
@@ -404,12 +403,8 @@ impl Sink for Console {
                 }
                 line.write(&event, id, &mut chunk.bytes);
                 if self.screen != ScreenState::None {
-                    let mut body = chunk.bytes.split_off(start);
-                    match line {
-                        LineFormat::Json | LineFormat::Beats => escape_json_controls(&mut body),
-                        _ => body = clean_bytes(&body),
-                    }
-                    chunk.bytes.extend_from_slice(&body);
+                    let body = chunk.bytes.split_off(start);
+                    chunk.bytes.extend_from_slice(&escape_bytes(&body));
                 }
             }
         }

@@ -184,7 +184,7 @@ impl NetworkSink for S3 {
     }
 
     fn group_name(&self, group: &str, _frame: &RequestFrame<'_>) -> Option<String> {
-        Some(format!("prefix {}", group.escape_debug()))
+        Some(format!("prefix {group}"))
     }
 
     fn rejects_only_content(&self) -> bool {

@@ -14,6 +14,7 @@ use crate::config::{Diags, Settings};
 use crate::event::pod::scoped_name;
 use crate::event::reducer::{AnyAggregate, OWN_STATE, Reducer};
 use crate::event::{Batch, Cell, Field, RowFlags, Schema, Span};
+use crate::lexer::controls::escape_painted;
 use crate::metrics::Percentiles;
 
 use super::console::{ColorChoice, ConsoleStream};
@@ -313,7 +314,7 @@ impl SummarySink for Summary {
         let text = self.render(total, colour);
         let destination = output.name().to_owned();
         let _terminal_guard = output.reader().clear_progress();
-        let written = io::Write::write_all(&mut output.writer(), text.as_bytes());
+        let written = io::Write::write_all(&mut output.writer(), escape_painted(&text).as_bytes());
         written.map_err(|cause| match cause.kind() {
             io::ErrorKind::BrokenPipe => SendError::Closed { destination },
             _ => SendError::Unreachable { destination, cause },

@@ -231,7 +231,7 @@ impl Source for ContainerFiles {
                     return None;
                 }
                 let name = origin.workload_id().filter(|_| !self.namespaces.is_empty()).or(origin.deployment);
-                rejected.insert(name.unwrap_or_default().escape_debug().to_string());
+                rejected.insert(name.unwrap_or_default().to_string());
             }
         }
         if rejected.is_empty() {

@@ -45,7 +45,7 @@ pub(crate) fn to_text(files: &[FileResult]) -> String {
     let passed: usize = files.iter().map(|file| file.tests.len() - file.failed()).sum();
     let failed: usize = files.iter().map(|file| file.failed() + usize::from(file.invalid.is_some())).sum();
     out += &format!("{passed} passed, {failed} failed\n");
-    clean(out.as_bytes(), false).into_owned()
+    out
 }
 
 pub(crate) fn to_junit(files: &[FileResult]) -> String {

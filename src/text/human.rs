@@ -39,7 +39,7 @@ pub use printer::{DisplayZone, Printer};
 /// The other spellings of the format `text`, which is for people.
 pub const READABLE_ALIASES: [&str; 3] = ["table", "human", "plain"];
 pub use quantities::{BARS, UNKNOWN, bytes, duration, percent, time_span};
-pub use sanitize::{blank_controls, clean, clean_bytes, escape_json_controls};
+pub use sanitize::{blank_controls, clean};
 pub use short_names::ShortNames;
 
 /// Style markers in a draft. They are control characters, which sanitised text cannot contain.

@@ -14,7 +14,6 @@ use crate::config::web::Permission;
 use crate::event::nanos;
 use crate::fleet::snapshot::live::{ChangeError, ContainerRequest, Operation};
 use crate::net::tasks;
-use crate::text::human::blank_controls;
 
 /// The changes that one request may make.
 pub(super) struct Changes<'a> {
@@ -85,7 +84,7 @@ impl Changes<'_> {
 /// Logs a change as a warning, so that the default level shows it.
 fn finish(result: Result<String, ChangeError>, user: &str) -> ApiResult {
     let text = result.as_ref().map_or_else(ToString::to_string, Clone::clone);
-    tracing::warn!(user, "dashboard: {}", blank_controls(&text));
+    tracing::warn!(user, "dashboard: {text}");
     result
         .map(|done| to_body(&ChangeResult { done }))
         .map_err(|error| Problem::new(StatusCode::CONFLICT, error))

@@ -10,6 +10,7 @@ use super::{Query, QueryError};
 use crate::event::time_resolution::DefaultZone;
 use crate::event::{SECOND, Value, json};
 use crate::expr::quantity;
+use crate::lexer::controls::escape_bytes;
 use crate::text::csv::text_cell;
 use crate::text::human::READABLE_ALIASES;
 use crate::text::human::table::{self, TableCell, truncate_middle};
@@ -105,9 +106,6 @@ impl RowPrinter {
                 }
             }
         }
-        if self.format == QueryFormat::Json && self.width.is_some() {
-            human::escape_json_controls(&mut text);
-        }
         Ok(self.send(&text)?)
     }
 
@@ -126,7 +124,11 @@ impl RowPrinter {
         if text.is_empty() {
             return Ok(());
         }
-        let _guard = self.width.map(|_| crate::telemetry::follow_status::clear_status_line());
+        if self.width.is_some() {
+            let _guard = crate::telemetry::follow_status::clear_status_line();
+            self.out.write_all(&escape_bytes(text))?;
+            return self.out.flush();
+        }
         self.out.write_all(text)?;
         self.out.flush()
     }
@@ -171,12 +173,7 @@ impl RowPrinter {
             out.extend((at > 0).then_some(b','));
             match value {
                 Value::Text(text) | Value::Json(text @ [b'[' | b'{', ..]) => {
-                    let text = if self.width.is_some() {
-                        human::clean(text, false)
-                    } else {
-                        String::from_utf8_lossy(text)
-                    };
-                    out.extend_from_slice(text_cell(&text).as_bytes());
+                    out.extend_from_slice(text_cell(&String::from_utf8_lossy(text)).as_bytes());
                 }
                 Value::Time(time) if let Some(zone) = self.zone => {
                     out.extend_from_slice(

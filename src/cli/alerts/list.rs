@@ -93,7 +93,7 @@ fn to_table(listed: &[ListedAlert<'_>], now: Nanos) -> String {
 }
 
 fn print_problems(monitor: &MonitorStatus, dir: &Path) {
-    let notice = |text: &str| print_notice(&human::blank_controls(&format!("{}: {text}", monitor.pipeline)));
+    let notice = |text: &str| print_notice(&format!("{}: {text}", monitor.pipeline));
     if !monitor.running {
         return notice(&format!(
             "not running; its last evaluation was at {}",

@@ -9,7 +9,7 @@ use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use crate::cli::diagnostics::{display_path, is_pattern, similar_name};
+use crate::cli::diagnostics::{is_pattern, similar_name};
 use crate::config::diagnostic::{Finding, Severity};
 use crate::config::pipeline_file::Component;
 use crate::config::report::Report;
@@ -118,7 +118,7 @@ impl InputPatterns {
 
     /// Formats the paths for messages.
     fn display_paths(&self) -> String {
-        let all = || self.paths.iter().map(|path| display_path(path)).collect::<Vec<_>>().join(", ");
+        let all = || self.paths.iter().map(|path| path.display().to_string()).collect::<Vec<_>>().join(", ");
         self.unexpanded.clone().unwrap_or_else(all)
     }
 
@@ -132,7 +132,7 @@ impl InputPatterns {
     fn describe(&self, problem: &PathProblem) -> String {
         let directory = |path: &Path| match &self.unexpanded {
             Some(written) => format!("a directory in {written}"),
-            None => format!("the directory {}", display_path(path)),
+            None => format!("the directory {}", path.display()),
         };
         match problem {
             PathProblem::Missing(path) => format!("{} does not exist", directory(path)),
@@ -146,7 +146,7 @@ impl InputPatterns {
             if path.is_dir() {
                 return format!(
                     "use `{}/*` for the files in that directory",
-                    display_path(path).trim_end_matches('/')
+                    path.to_string_lossy().trim_end_matches('/')
                 );
             }
             if let Some(near) = similar_name(path) {

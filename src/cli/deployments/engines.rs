@@ -134,7 +134,7 @@ pub(in crate::cli) fn engine_of<'e>(engines: &'e [ListedEngine], one: &Deploymen
 
 /// Prints a command's output. The exit code is a failure if an engine is missing from it.
 pub(in crate::cli) fn print_result(text: &str, engines: &[ListedEngine]) -> u8 {
-    let code = crate::cli::print(text);
+    let code = crate::cli::print_painted(text);
     if engines.iter().any(|engine| engine.error().is_some()) { FAILED } else { code }
 }
 

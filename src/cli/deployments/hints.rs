@@ -4,6 +4,7 @@ use std::io::IsTerminal as _;
 
 use super::engines::{ListedEngine, all_containers, engine_of};
 use crate::cli::print_notice;
+use crate::cli::print_to_stderr;
 use crate::masking::mask_text;
 use crate::platform::select::{self, ResolvedSelection, Selection};
 use crate::platform::{Deployment, SharedBackend, compose, mcp_detection};
@@ -30,7 +31,10 @@ fn has_reader(is_table: bool) -> bool {
 
 fn print_for_empty(rows: &[(&Deployment, bool)], command: &'static str) {
     if has_reader(!rows.is_empty()) {
-        eprint!("mcpp: no MCP deployment is selected; {}", table(rows, Suggestion::Show(command)));
+        print_to_stderr(&format!(
+            "mcpp: no MCP deployment is selected; {}",
+            table(rows, Suggestion::Show(command))
+        ));
     }
 }
 

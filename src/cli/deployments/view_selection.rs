@@ -8,7 +8,6 @@ use crate::platform::inferred_selection::InferredSelection;
 use crate::platform::select::{ResolvedSelection, Selection, is_mcp};
 use crate::platform::{Deployment, compose};
 use crate::self_container;
-use crate::text::human::blank_controls;
 use crate::wording::{count, shell_word};
 
 /// The reader of a command's output.
@@ -91,8 +90,7 @@ fn describe_omitted(all: &[Deployment]) -> Option<String> {
 
     let failing = omitted.iter().filter(|one| one.has_failed() || one.state == ContainerState::Restarting);
     let failing = Vec::from_iter(failing.map(|one| one.service_name().unwrap_or(&one.name))).join(", ");
-    let failing =
-        if failing.is_empty() { failing } else { blank_controls(&format!(" (failing: {failing})")) };
+    let failing = if failing.is_empty() { failing } else { format!(" (failing: {failing})") };
     Some(format!(
         "not showing {}{failing}; add {} for all",
         count(omitted.len() as u64, "unlabelled container"),
@@ -106,6 +104,6 @@ fn describe(inferred: &InferredSelection) -> String {
         return format!("showing {servers}; choose by name or label mcpp.collect=true");
     }
 
-    let projects = blank_controls(&Vec::from_iter(inferred.projects.iter().cloned()).join(", "));
+    let projects = Vec::from_iter(inferred.projects.iter().cloned()).join(", ");
     format!("showing Compose project {projects}; `mcpp doctor --fix` labels its servers")
 }

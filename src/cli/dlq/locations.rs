@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 
 use super::super::locations::pipeline_dirs;
-use super::super::{BAD_FILE, CommandError, diagnostics, existing_data_dir, fail};
+use super::super::{BAD_FILE, CommandError, diagnostics, existing_data_dir, fail, print_notice};
 use crate::engine;
 use crate::output::dead_letter::files;
 use crate::plan::{CheckOptions, CheckedPipeline, Plan};
@@ -107,7 +107,7 @@ pub(super) fn warn_if_none(directories: &[DlqDirectory], sink: &str) -> Result<(
         } else {
             format!("sinks with dead letters: {}", others.join(", "))
         };
-        eprintln!("mcpp: no dead letters for sink `{sink}`; {hint}");
+        print_notice(&format!("no dead letters for sink `{sink}`; {hint}"));
     }
     Ok(())
 }

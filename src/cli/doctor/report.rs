@@ -79,10 +79,7 @@ impl DoctorReport {
                 _ => "Or",
             };
             let place = rules::target_names(fix.target).1;
-            text += &wrap(
-                &format!("  {word}, {place}: {}", human::blank_controls(&fix.description)),
-                terminal_width(),
-            );
+            text += &wrap(&format!("  {word}, {place}: {}", fix.description), terminal_width());
             text.extend(fix.snippet.lines().map(|line| format!("      {line}\n")));
         }
         text
@@ -133,6 +130,8 @@ pub(super) fn to_output(reports: &[DoctorReport], layouts: &Layouts) -> String {
 }
 
 fn signal_lines(icon: &str, name: &str, description: &str, colour: Colour, colours: bool) -> String {
-    let description = colour.paint(&human::blank_controls(description), colours);
-    wrap(&format!("  {icon} {name:9}  {description}"), terminal_width())
+    let lines = wrap(&format!("  {icon} {name:9}  {description}"), terminal_width());
+    let description = lines.split_once(name).map_or("", |(_, rest)| rest.trim_start());
+    let head = &lines[..lines.len() - description.len()];
+    format!("{head}{}\n", colour.paint(description.trim_end_matches('\n'), colours))
 }

@@ -35,7 +35,7 @@ fn width() -> Option<usize> {
 }
 
 fn paragraph(text: &str) -> String {
-    wrap(&blank_controls(text), width())
+    wrap(text, width())
 }
 
 /// A diagnosed container, with its health as the dashboards have it.
@@ -244,7 +244,7 @@ impl<'a> Summary<'a> {
         for (project, fix) in self.fixes {
             code = code.max(match fix.and_then(|fix| write_fix(&project, &fix, &self.installation)) {
                 Ok(text) => print(&text),
-                Err(error) => fail(&blank_controls(&error.to_string())).print(),
+                Err(error) => fail(&error.to_string()).print(),
             });
         }
         Ok(code)

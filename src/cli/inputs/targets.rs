@@ -7,7 +7,7 @@ use super::{InputFlags, InputUse};
 use crate::cli::deployments::engines::{ListedEngine, all_containers};
 use crate::cli::deployments::hints::{MAX_LISTED, Suggestion, running_here};
 use crate::cli::deployments::view_selection::{Audience, ViewSelection};
-use crate::cli::{CommandError, DONE, FAILED, engine_flags, fail, print_notice, usage};
+use crate::cli::{CommandError, DONE, FAILED, engine_flags, fail, print_notice, print_to_stderr, usage};
 use crate::net::tasks;
 use crate::platform::Deployment;
 use crate::platform::deployment::ContainerState;
@@ -46,8 +46,8 @@ pub(super) fn resolve(
         }
         if chosen.is_empty() {
             let waiting = follows.then(|| format!("; {}", waiting_message(flags.selection.all, &targets)));
-            eprintln!("mcpp: no container matches{}", waiting.unwrap_or_default());
-            eprint!("{}", running_here(&engines, Suggestion::Follow).await);
+            print_notice(&format!("no container matches{}", waiting.unwrap_or_default()));
+            print_to_stderr(&running_here(&engines, Suggestion::Follow).await);
             if !follows {
                 return Err(CommandError::reported(if purpose.needs_records { FAILED } else { DONE }));
             }
@@ -122,7 +122,7 @@ fn explain_silence(chosen: &[&Deployment], follows: bool) {
             [one] => (format!("{} has", one.name), "it starts"),
             _ => (format!("all {} have", chosen.len()), "one of them starts"),
         };
-        eprintln!("mcpp: {who} exited; waiting until {it} again; press Ctrl-C to exit");
+        print_notice(&format!("{who} exited; waiting until {it} again; press Ctrl-C to exit"));
     }
 
     let lacks_container =
@@ -130,16 +130,16 @@ fn explain_silence(chosen: &[&Deployment], follows: bool) {
     let unread = BTreeSet::from_iter(chosen.iter().filter(lacks_container).map(|one| one.scoped_name()));
     if !unread.is_empty() {
         let names = Vec::from_iter(unread.into_iter().take(MAX_LISTED)).join(", ");
-        eprintln!("mcpp: not reading the pods without that container: {names}");
+        print_notice(&format!("not reading the pods without that container: {names}"));
     }
 
     let waiting = chosen.iter().filter(|one| one.state == ContainerState::Waiting);
     let waiting = BTreeSet::from_iter(waiting.map(|one| one.scoped_name()));
     if !waiting.is_empty() {
         let names = Vec::from_iter(waiting.into_iter().take(MAX_LISTED)).join(", ");
-        eprintln!(
-            "mcpp: a pod is not running, and may have no log: {names}; `mcpp status --backend kubernetes` shows why"
-        );
+        print_notice(&format!(
+            "a pod is not running, and may have no log: {names}; `mcpp status --backend kubernetes` shows why"
+        ));
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use crate::cli::printing::{draw_status_line, print_notice};
 use crate::event::nanos;
 use crate::telemetry::Progress;
 use crate::telemetry::follow_status::{FollowNotice, lock_terminal, lock_terminal_for_output};
@@ -63,23 +64,19 @@ fn print_notices(progress: &Progress, waiting: Option<&str>) {
     }
     let awaited = waiting.filter(|_| progress.follow.deployments.get() == 0);
     let last = notes.len() - 1;
-    let _guard = lock_terminal_for_output();
+    drop(lock_terminal_for_output());
     for (at, note) in notes.iter().enumerate() {
         match awaited {
             Some(awaited) if at == last && matches!(note, FollowNotice::Removed(_)) => {
-                eprintln!("mcpp: {note}; {awaited}");
+                print_notice(&format!("{note}; {awaited}"));
             }
-            _ => eprintln!("mcpp: {note}"),
+            _ => print_notice(&note.to_string()),
         }
     }
 }
 
 fn redraw(text: &str) {
-    let columns = terminal_size::terminal_size_of(std::io::stderr()).map_or(80, |(width, _)| width.0);
-    let text: String = text.chars().take(usize::from(columns).saturating_sub(1)).collect();
-    let mut terminal = lock_terminal();
-    eprint!("\r{text}\x1b[K");
-    terminal.has_status_line = true;
+    draw_status_line(&mut lock_terminal(), text);
 }
 
 fn delivered(progress: &Progress, sink: &str) -> u64 {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
+use crate::cli::print_notice;
 use crate::cli::signals::CaughtSignal;
 use crate::config::units::Interval;
 use crate::telemetry::Progress;
@@ -51,7 +52,7 @@ pub(super) fn announce_drain(caught: CaughtSignal) -> Arc<()> {
         }
         std::thread::sleep(NOTICE_DELAY);
         if running.strong_count() > 0 {
-            eprintln!("mcpp: delivering remaining events; press Ctrl-C again to exit immediately");
+            print_notice("delivering remaining events; press Ctrl-C again to exit immediately");
         }
     });
     guard

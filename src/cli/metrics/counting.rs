@@ -57,12 +57,12 @@ pub(super) async fn count(
     let mut all = CountedCalls { counted: running.counted, account: FinalAccount::new(Ending::Finished) };
     if !covered.is_empty() {
         let pipelines: BTreeSet<&str> = running.pipeline_by_deployment.values().map(String::as_str).collect();
-        eprintln!(
-            "mcpp: tool calls of {} of {} deployments are counted by mcpp run ({}); --since TIME reads the logs",
+        print_notice(&format!(
+            "tool calls of {} of {} deployments are counted by mcpp run ({}); --since TIME reads the logs",
             covered.len(),
             chosen.len(),
             pipelines.into_iter().collect::<Vec<_>>().join(", ")
-        );
+        ));
     }
     if !uncovered.is_empty() {
         let mut read = count_in_logs(args, engine, period, &uncovered, !covered.is_empty()).await?;
@@ -98,10 +98,10 @@ async fn count_in_logs(
     let (all, unreadable) = (deployments.len() as u64, outcome.run.unreadable);
     if unreadable < all {
         let subject = if others { format!("those of the other {all}") } else { "tool calls".to_owned() };
-        eprintln!("mcpp: {subject} are counted in {}", describe_range(period));
+        print_notice(&format!("{subject} are counted in {}", describe_range(period)));
     }
     if unreadable > 0 {
-        eprintln!("mcpp: {}", unreadable_message(deployments, unreadable));
+        print_notice(&unreadable_message(deployments, unreadable));
     }
     let counted = last.snapshot();
     Ok(CountedCalls { counted, account })

@@ -14,7 +14,7 @@ use crate::text::human;
 use crate::text::human::table::{TableCell, framed};
 
 use super::super::terminal::terminal_width;
-use super::super::{CommandError, CommandResult, FAILED, existing_data_dir, print, usage};
+use super::super::{CommandError, CommandResult, FAILED, existing_data_dir, print_data, print_notice, usage};
 use super::{MetricsArgs, MetricsOutput};
 use crate::checkpoint::locations::pipeline_dirs;
 use crate::trends::sample::{self, TrendSample, csv_header, format_time, to_csv};
@@ -54,7 +54,7 @@ pub(super) fn run(args: &MetricsArgs, duration: Duration) -> CommandResult {
     }
     all.retain_selected(&args.to_selection())?;
     all.report_gaps();
-    Ok(print(&match format {
+    Ok(print_data(&match format {
         MetricsOutput::Json => all.to_json(),
         MetricsOutput::Text => all.to_table(),
         MetricsOutput::Csv | MetricsOutput::Prometheus => all.to_csv(),
@@ -135,11 +135,11 @@ impl Trends {
         if gaps.len() > MAX_LISTED_GAPS {
             named.push(format!("and {} more gaps", gaps.len() - MAX_LISTED_GAPS));
         }
-        eprintln!(
-            "mcpp: no samples recorded from {}: mcpp run records them every minute while it follows containers with the \
+        print_notice(&format!(
+            "no samples recorded from {}: mcpp run records them every minute while it follows containers with the \
              docker source, and so does mcpp monitor; use --data-dir to select their data directory",
             named.join(", ")
-        );
+        ));
     }
 
     fn rows_of(&self, time: i64) -> impl Iterator<Item = &TrendSample> {

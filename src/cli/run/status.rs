@@ -15,15 +15,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use unicode_width::UnicodeWidthChar;
-
+use crate::cli::printing::draw_status_line;
 use crate::event::nanos;
 use crate::metrics::self_metrics::ObservedPipeline;
 use crate::sinks::console::{ConsoleStream, StreamReader};
 use crate::telemetry::BranchSnapshot;
 use crate::telemetry::account::{Component, Impact, LossCause};
 use crate::telemetry::follow_status::{clear_status_line, lock_terminal};
-use crate::text::human::{clean, time_span};
+use crate::text::human::time_span;
 use crate::wording::grouped;
 
 use super::super::run_report::DlqLocation;
@@ -234,15 +233,12 @@ fn draw(pipelines: &[Pipeline], done: &AtomicBool) {
         let text = line(follows().map(|follow| follow.deployments.get()).sum(), &events(pipelines), last);
         let problems = input_problems(pipelines).into_iter().map(|problem| problem + " · ");
         let text = problems.collect::<String>() + &text;
-        let columns = terminal_size::terminal_size_of(std::io::stderr()).map(|(width, _)| width.0);
-        let columns = columns.filter(|columns| *columns > 0).unwrap_or(80);
         let mut terminal = lock_terminal();
         let written = terminal.written.filter(|written| *written > begun).unwrap_or(begun);
         if terminal.bar || written.elapsed() < IDLE_DELAY || done.load(Ordering::Relaxed) {
             continue;
         }
-        eprint!("\r{}\x1b[K", truncate_to_width(&text, usize::from(columns).saturating_sub(1)));
-        terminal.has_status_line = true;
+        draw_status_line(&mut terminal, &text);
     }
     if !lock_terminal().bar {
         drop(clear_status_line());
@@ -263,19 +259,7 @@ fn line(followed: u64, events: &[SinkEvents], last: Option<(Option<String>, Dura
         }
         None => "no line yet".to_owned(),
     });
-    clean(parts.join(" · ").as_bytes(), true).replace('\n', " ")
-}
-
-/// Truncates text to a display width of `columns`.
-fn truncate_to_width(text: &str, columns: usize) -> &str {
-    let mut width = 0;
-    for (at, letter) in text.char_indices() {
-        width += letter.width().unwrap_or(0);
-        if width > columns {
-            return &text[..at];
-        }
-    }
-    text
+    parts.join(" · ")
 }
 
 #[cfg(test)]
@@ -341,17 +325,13 @@ mod tests {
     }
 
     #[test]
-    fn status_line_fits_and_has_no_control_characters() {
-        let last = Some((Some("a\x1b[2J\r\n\u{202e}b".to_owned()), Duration::from_secs(125)));
+    fn status_line_names_the_last_container() {
+        let last = Some((Some("shop".to_owned()), Duration::from_secs(125)));
         let text = line(2, &events(10), last);
         assert_eq!(
             text,
-            "following 2 containers · out: 10 in, 5 out, 5 waiting · last line 2 min ago (a␛[2J \\u202eb)"
+            "following 2 containers · out: 10 in, 5 out, 5 waiting · last line 2 min ago (shop)"
         );
         assert_eq!(line(0, &[], None), "no line yet");
-        assert_eq!(
-            (truncate_to_width("日本語", 5), truncate_to_width("abc", 3), truncate_to_width("abc", 2)),
-            ("日本", "abc", "ab")
-        );
     }
 }

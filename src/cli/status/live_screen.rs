@@ -7,6 +7,8 @@ use std::io::Write;
 
 use terminal_size::{Height, terminal_size};
 
+use crate::lexer::controls::escape_painted;
+
 /// A display on standard output that is updated in place.
 pub(super) struct LiveScreen {
     terminal: bool,
@@ -25,6 +27,7 @@ impl LiveScreen {
 
     /// Draws the next frame.
     pub(super) fn show(&mut self, text: &str) -> std::io::Result<()> {
+        let text = &*escape_painted(text);
         let mut out = std::io::stdout().lock();
         if !self.terminal {
             out.write_all(text.as_bytes())?;

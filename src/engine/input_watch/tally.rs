@@ -117,7 +117,7 @@ impl Tally {
             let mut logs = self.lock();
             let (records, example) = logs.found.entry((name.clone(), doubt)).or_insert_with(example);
             if self.question.is_live && *records == 0 {
-                tracing::warn!("{}", doubt.describe(&blank_controls(name), rows.len() as u64, example));
+                tracing::warn!("{}", doubt.describe(name, rows.len() as u64, example));
             }
             *records += rows.len() as u64;
         }

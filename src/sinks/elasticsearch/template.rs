@@ -140,7 +140,7 @@ impl<'a> IndexTemplate<'a> {
                     tracing::warn!(
                         "the index template {name} replaces {} for this sink's indices; copy any aliases and lifecycle \
                          settings into it, or delete it and remove `template: true`",
-                        replaced.name.escape_debug()
+                        replaced.name
                     );
                 }
                 self.create(&name, priority, desired).await
@@ -198,7 +198,7 @@ impl<'a> IndexTemplate<'a> {
             tracing::warn!(
                 "the index templates {} also match names like {}, and keep precedence over mcpp's; \
                  start `index` with a name that they do not match",
-                names.join(", ").escape_debug(),
+                names.join(", "),
                 self.wide_pattern
             );
         }

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use crate::lexer::ansi;
+use crate::lexer::controls::{is_control, push_visible};
 use crate::lexer::short_text::find_outside;
 
 /// Removes or escapes everything that a terminal would interpret.
@@ -14,26 +15,6 @@ pub fn clean(text: &[u8], terminal: bool) -> Cow<'_, str> {
         Ok(valid) if harmless_len(text, terminal) == text.len() => Cow::Borrowed(valid),
         Ok(valid) => Cow::Owned(clean_slow_path(valid, terminal)),
         Err(_) => Cow::Owned(clean_slow_path(&String::from_utf8_lossy(text), terminal)),
-    }
-}
-
-/// Makes a JSON line safe for a terminal by escaping the control characters that JSON leaves unescaped.
-pub fn escape_json_controls(line: &mut Vec<u8>) {
-    if !line.iter().any(|&b| b == 0x7f || b == 0xc2 || b == 0xe2) {
-        return;
-    }
-    let text = String::from_utf8_lossy(line).into_owned();
-    line.clear();
-    for c in text.chars() {
-        match c {
-            '\x7f'
-            | '\u{80}'..='\u{9f}'
-            | '\u{200e}'
-            | '\u{200f}'
-            | '\u{202a}'..='\u{202e}'
-            | '\u{2066}'..='\u{2069}' => line.extend_from_slice(format!("\\u{:04x}", c as u32).as_bytes()),
-            c => line.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes()),
-        }
     }
 }
 
@@ -73,24 +54,16 @@ fn clean_slow_path(text: &str, terminal: bool) -> String {
                 None => out.push('␛'),
             },
             '\x7f' => out.push('␡'),
-            '\0'..='\x1f' => out.push(char::from_u32(0x2400 + c as u32).unwrap_or('\u{fffd}')),
             '\u{80}'..='\u{9f}' => out.push_str(&format!("\\x{:02x}", c as u32)),
-            '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => {
-                out.push_str(&format!("\\u{:04x}", c as u32));
-            }
+            c if is_control(c) => push_visible(c, &mut out),
             c => out.push(c),
         }
     }
 }
 
-/// Like [`clean`], but keeps tabs and returns bytes. Used for the raw and template formats.
-pub fn clean_bytes(text: &[u8]) -> Vec<u8> {
-    clean(text, false).into_owned().into_bytes()
-}
-
 /// Replaces control characters with spaces, which keeps a name or a table cell on one line.
 pub fn blank_controls(text: &str) -> String {
-    text.replace(char::is_control, " ")
+    text.replace(is_control, " ")
 }
 
 #[cfg(test)]

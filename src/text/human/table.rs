@@ -185,11 +185,12 @@ pub fn truncate_middle(text: &str, width: usize) -> String {
     format!("{start}…{end}")
 }
 
-/// Breaks a line at spaces to fit `width`, and indents the continuation lines. A longer word stays whole.
+/// Breaks a line at spaces to fit `width`, and indents the continuation lines. A longer word stays whole, and
+/// control characters become spaces.
 pub fn wrap(line: &str, width: Option<usize>) -> String {
     const INDENT: &str = "   ";
     let (mut out, mut column) = (String::new(), 0);
-    for word in line.split_inclusive(' ') {
+    for word in blank_controls(line).split_inclusive(' ') {
         if column > INDENT.len() && width.is_some_and(|width| column + word.trim_end().width() > width) {
             out.truncate(out.trim_end().len());
             out.extend(["\n", INDENT]);
