@@ -74,9 +74,9 @@ const COMMANDS: &[&str] = &[
     "analyze logs/* --format markdown",
     "analyze logs/* --format html",
     "analyze logs/* --assert 'errors == 0'",
-    "query 'count() by deployment, tool.name, message, note' logs/*",
-    "query 'count() by deployment, note' logs/* --format json",
-    "query 'count() by deployment, note' logs/* --format csv",
+    "query 'stats count() by deployment, tool.name, message, note' logs/*",
+    "query 'stats count() by deployment, note' logs/* --format json",
+    "query 'stats count() by deployment, note' logs/* --format csv",
     "metrics logs/*",
     "metrics logs/* --format json",
     "metrics logs/* --format csv",
@@ -105,16 +105,18 @@ fn no_command_passes_a_logs_escapes_to_the_terminal() {
         "tool": tool, "error": value, "duration_ms": 4, "note": value, key.as_str(): value,
     });
     let row = json!({ "timestamp": "2026-05-04T15:00:01Z", "service": server, "stream": "stderr", "message": call.to_string() });
-    write("logs", "export.log", format!("{row}\n").as_bytes());
+    let mut counted = row.clone();
+    counted["message"] = json!(format!("ERROR Tool 'search' failed after 5ms: {value}"));
+    write("logs", "export.log", format!("{row}\n{counted}\n").as_bytes());
     write("logs", &format!("{server}.log"), format!("{call}\nERROR plain{ESCAPES}\n").as_bytes());
     write("broken", &format!("{server}.log.gz"), b"\x1f\x8b\x08 damaged");
     write("invalid", &format!("{server}.yaml"), json!({ key.as_str(): value }).to_string().as_bytes());
     write(".", &format!("--{server}"), b"");
 
     let refusal = json!({ "error": value });
-    let destination = MockServer::start(move |request| match request.lines()[0]["note"] {
-        Value::Null => HttpReply::status(200),
-        _ => HttpReply::json(400, &refusal),
+    let destination = MockServer::start(move |request| {
+        let has_note = String::from_utf8_lossy(&request.body).contains("\"note\"");
+        if has_note { HttpReply::json(400, &refusal) } else { HttpReply::status(200) }
     });
     let pipeline = json!({
         "sources": { "in": { "file": { "paths": ["logs/*"] } } },

@@ -251,6 +251,7 @@ fn every_ready_made_pipeline_that_stores_or_sends_masks() {
         let dir = test_dir();
         write_file(dir.path(), "p.yaml", format!("sources: {{ in: {{ stdin: {{}} }} }}\n{stages}{sinks}"));
         let run = mcpp(["run", "p.yaml", "--once", "--dry-run"]).env("AWS_EC2_METADATA_DISABLED", "true");
+        let run = run.env("LOGS_URL", "http://127.0.0.1:1/logs");
         let done = run.current_dir(dir.path()).stdin(SECRET_LINE).output().assert_code(0);
         let sent = done.text();
         assert!(sent.contains(" <- ") && !sent.contains("hunter2"), "{}: {sent}", path.display());
