@@ -72,8 +72,8 @@ pub const KIND: SinkKind = SinkKind {
 #[serde(deny_unknown_fields)]
 pub struct HttpSettings {
     /// Destination URL: `https://host/path`. Fields in braces are replaced by their values, except in the host name:
-    /// `https://host/logs/{deployment}`. Values are percent-encoded. A segment of the path that would be empty becomes `none`,
-    /// and the dots of `.` and `..` become `_`.
+    /// `https://host/logs/{deployment}`. An empty path segment becomes `none`,
+    /// and `..` becomes `__`.
     pub url: String,
     /// HTTP method.
     #[serde(default)]
