@@ -136,6 +136,18 @@ impl ValueExpr {
         }
     }
 
+    /// The field, if the expression ends with `?? NAME`, or is only the name.
+    pub fn last_resort(&self) -> Option<Field> {
+        let mut term = &self.root;
+        loop {
+            term = match &term.kind {
+                TermKind::Field(name) => return Some(name.field),
+                TermKind::Coalesce(terms) => terms.last()?,
+                _ => return None,
+            };
+        }
+    }
+
     /// Whether every event of this schema is known to get a value.
     pub fn is_always_present(&self, schema: &Schema) -> bool {
         self.root.is_always_present(schema)

@@ -336,7 +336,10 @@ impl QueryRun {
             }
             _ => None,
         });
-        let request = request.unnests(lists.flatten().collect());
+        let mut request = request.unnests(lists.flatten().collect());
+        if self.first().stages.iter().any(|stage| matches!(stage, RowStage::Set(..))) {
+            request = request.keeping_text();
+        }
 
         // The query was checked with the places of its text, which the pipeline's warnings lack.
         let request = request.without_warnings().stages(stages).reduce_after("query", None, self.clone());

@@ -413,9 +413,6 @@ impl Lane {
         if branch.aggregator.is_none() {
             self.shared.tap.offer(&branch.name, batch);
         }
-        if matches!(out.payload, BranchPayload::Sink { .. }) {
-            self.shared.step_watch.observe_output(batch);
-        }
         match (&branch.sink, &mut out.payload) {
             (AnySink::Sink(sink), BranchPayload::Sink { chunk }) => {
                 for index in batch.alive() {

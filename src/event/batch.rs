@@ -153,21 +153,6 @@ pub struct RecordField {
     pub value: Cell,
 }
 
-/// A value that a step has removed from an event. The engine checks before a sink that no other field has it.
-#[derive(Clone, Debug)]
-pub struct RemovedValue {
-    /// The step's number in the pipeline's watch.
-    pub step: usize,
-    /// The event.
-    pub key: EventKey,
-    /// Its row at that step.
-    pub row: usize,
-    /// The field that had the value.
-    pub name: String,
-    /// The value, without escapes.
-    pub text: Vec<u8>,
-}
-
 /// The records of one partition, in order, over one buffer.
 #[derive(Clone, Debug)]
 pub struct Batch {
@@ -217,8 +202,10 @@ pub struct Batch {
     pub counts: BatchCounts,
     /// The lines inside the unwrapped rows.
     pub inner_lines: InnerLines,
-    /// The values that stages have removed from a sample of the rows.
-    pub removed: Vec<RemovedValue>,
+    /// Whether the stages that remove or replace fields leave `message` and `raw` as they are.
+    pub keeps_text: bool,
+    /// The text of each value that a pattern has converted, after the field's key; in the order of the keys.
+    pub converted: Vec<(Span, Span)>,
     columns: Vec<(Field, Column)>,
     /// Maps a known field's number to its column index plus 1; 0 means no column.
     column_index: [u16; KNOWN.len()],
@@ -254,7 +241,8 @@ impl Batch {
             calls: Vec::new(),
             counts: BatchCounts::default(),
             inner_lines: InnerLines::default(),
-            removed: Vec::new(),
+            keeps_text: false,
+            converted: Vec::new(),
             columns: Vec::new(),
             column_index: [0; KNOWN.len()],
             spare: Vec::new(),
@@ -277,6 +265,7 @@ impl Batch {
         self.lead = None;
         (self.previous_time, self.watermark, self.unconfirmed_times) = (NO_TIME, NO_TIME, [Nanos::MAX; 3]);
         self.unicode_escapes = true;
+        self.keeps_text = false;
         self.date_orders = DateOrders::ANY;
         self.level_scales = LevelScales::default();
         self.hits.clear();
@@ -310,7 +299,7 @@ impl Batch {
         self.rows.clear();
         self.pairs.clear();
         self.inner_lines.clear();
-        self.removed.clear();
+        self.converted.clear();
         self.patterns = PatternCache::default();
         for (_, column) in self.columns.drain(..) {
             if let Column::Sparse(mut cells) = column {
@@ -838,6 +827,22 @@ impl Batch {
             Cell::Duration(d) => Value::Duration(d),
             Cell::Bytes(n) => Value::Bytes(n),
         }
+    }
+
+    /// The cell of a text that is borrowed from this batch, without a copy.
+    pub fn cell_of(&self, value: Value<'_>) -> Option<Cell> {
+        match value {
+            Value::Text(text) => self.text.span_of(text).map(Cell::Text),
+            Value::Escaped(text) => self.text.span_of(text).map(|span| Cell::Text(span.escaped(true))),
+            Value::Json(text) => self.text.span_of(text).map(Cell::Json),
+            _ => None,
+        }
+    }
+
+    /// The text that a pattern has converted to the value of the field with this key.
+    pub fn converted_text(&self, key: Span) -> Option<Span> {
+        let at = self.converted.partition_point(|(other, _)| other.start() < key.start());
+        self.converted.get(at).filter(|(other, _)| *other == key).map(|(_, text)| *text)
     }
 
     fn text_value(&self, span: Span) -> Value<'_> {

@@ -4,7 +4,7 @@
 
 use std::collections::HashSet;
 
-use super::field::{Field, PATTERN, root_name};
+use super::field::{Field, PATTERN, aliases_of, root_name};
 
 /// The fields needed after one point of a pipeline. The default is none.
 #[derive(Clone, Debug, Default)]
@@ -41,6 +41,13 @@ impl FieldDemand {
     /// Whether the field was added with [`FieldDemand::read`].
     pub fn reads(&self, field: Field) -> bool {
         self.names.contains(field.name())
+    }
+
+    /// Whether `message` or `raw` is read by one of its names.
+    pub fn reads_text(&self) -> bool {
+        let is_text =
+            |root: &String| root == Field::RAW.name() || aliases_of(Field::MESSAGE).contains(&root.as_str());
+        self.roots.iter().any(is_text)
     }
 
     /// Notes that a stage removes the field.

@@ -51,8 +51,12 @@ pub struct Schema {
     pub parsed_by_source: bool,
     /// Whether only some of the paths to this point parse their records.
     pub partly_parsed: bool,
-    /// The earlier stage that removed or replaced parsed values. The raw text still has them.
+    /// The earlier stage that removed or replaced parsed values which the raw text still has, such as the level.
     pub edited_by: Option<&'static str>,
+    /// Whether `parse` has told the later stages to leave `message` and `raw` as they are.
+    pub keeps_text: bool,
+    /// Whether `message` and `raw` may show values of `set`, which the log does not have.
+    pub has_set_text: bool,
     /// Whether this point is inside a `when` that may select only some lines of a record, so that they cannot be joined.
     pub conditional: bool,
     /// The earlier stage whose results are lost if `parse` joins lines here.
@@ -91,6 +95,8 @@ impl Schema {
             parsed_by_source: self.parsed_by_source && other.parsed_by_source,
             partly_parsed: partly_parsed.is_some() || self.partly_parsed || other.partly_parsed,
             edited_by: self.edited_by.or(other.edited_by),
+            keeps_text: self.keeps_text && other.keeps_text,
+            has_set_text: self.has_set_text || other.has_set_text,
             conditional: self.conditional,
             unnested: self.unnested || other.unnested,
             redacted: self.redacted && other.redacted,
@@ -195,7 +201,9 @@ impl Schema {
 
     /// Removes a field; `by` is the kind of the stage that does so.
     pub fn remove(&mut self, field: Field, by: &'static str) {
-        if self.get(field).map_or(self.open, |old| old.from == "parse") {
+        let stays_in_text =
+            self.keeps_text || by == "rename" || matches!(field, Field::LEVEL | Field::TIMESTAMP);
+        if stays_in_text && self.get(field).map_or(self.open, |old| old.from == "parse") {
             self.edited_by = Some(by);
         }
         self.fields.retain(|f| f.field != field);

@@ -14,13 +14,14 @@ use crate::lexer::short_text::is_short_and_plain;
 
 /// A byte range in a batch's text: 8 bytes, `Copy`.
 ///
-/// Layout: the start in the low 32 bits, 29 bits of length, then [`ESCAPED`] and [`SIDE`]. A single integer is written
+/// Layout: the start in the low 32 bits, 29 bits of length, then [`COMPUTED`], [`ESCAPED`] and [`SIDE`]. A single integer is written
 /// with one store, which avoids a store-forwarding stall when it is read back.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub struct Span(u64);
 
 const SIDE: u64 = 1 << 63;
 const ESCAPED: u64 = 1 << 62;
+const COMPUTED: u64 = 1 << 61;
 const FLAGS: u64 = SIDE | ESCAPED;
 const LEN_MASK: usize = (1 << 29) - 1;
 
@@ -51,6 +52,16 @@ impl Span {
     /// Whether the bytes are JSON string content and may contain escapes.
     pub fn is_escaped(self) -> bool {
         self.0 & ESCAPED != 0
+    }
+
+    /// The same range, marked as computed or not.
+    pub fn computed(self, yes: bool) -> Span {
+        Span(if yes { self.0 | COMPUTED } else { self.0 & !COMPUTED })
+    }
+
+    /// Whether this is the key of a field, or a message, that the record's text does not have. A subrange loses the mark.
+    pub fn is_computed(self) -> bool {
+        self.0 & COMPUTED != 0
     }
 
     /// Whether the bytes are in the side buffer.
@@ -210,6 +221,21 @@ impl Text {
     pub fn stored(&self, span: Span) -> &[u8] {
         let all: &[u8] = if span.is_side() { &self.side } else { &self.buf.bytes };
         &all[span.start()..span.start() + span.len()]
+    }
+
+    /// The span of bytes that are borrowed from this text.
+    pub fn span_of(&self, bytes: &[u8]) -> Option<Span> {
+        let start_in = |buffer: &[u8]| {
+            let start = bytes.as_ptr().addr().checked_sub(buffer.as_ptr().addr())?;
+            (start + bytes.len() <= buffer.len()).then_some(start)
+        };
+        let in_buf = start_in(&self.buf.bytes).map(|start| Span::in_buf(start, start + bytes.len()));
+        in_buf.or_else(|| start_in(&self.side).map(|start| Span::in_side(start, start + bytes.len())))
+    }
+
+    /// Up to `len` bytes that precede a span in its buffer.
+    pub fn before(&self, span: Span, len: usize) -> Span {
+        Span::new(span.start().saturating_sub(len), span.start(), span.0 & SIDE)
     }
 
     /// Both buffers, for a loop over many spans.

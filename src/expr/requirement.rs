@@ -155,7 +155,8 @@ fn is_verbatim(name: &FieldRef, schema: &Schema) -> bool {
         _ if name.field.is_export_key() || pod_fields().iter().any(|(field, _)| *field == name.field) => {
             false
         }
-        _ if matches!(name.field, Field::MESSAGE | Field::RAW | Field::LEVEL_TEXT | Field::LOGGER) => true,
+        _ if matches!(name.field, Field::MESSAGE | Field::RAW) => !schema.has_set_text,
+        _ if matches!(name.field, Field::LEVEL_TEXT | Field::LOGGER) => true,
         // The origin and the times are not in the text.
         Some(known) => known.from == "parse" && name.field.known().is_none(),
         None => schema.open && name.field.known().is_none(),

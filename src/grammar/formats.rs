@@ -41,6 +41,9 @@ pub use time_first::leading_time_and_level;
 
 use scanner::LineScanner;
 
+/// The one implied field that is not in the line as such: it is a part of syslog's priority.
+pub const FACILITY: &str = "syslog.facility";
+
 use crate::event::Level;
 use crate::grammar::key_aliases::{KeyRole, role};
 use crate::lexer::json::{self, JsonType};

@@ -65,7 +65,7 @@ pub struct UnescapedLayers {
 
 impl UnescapedLayers {
     /// Calls `f` with each layer of a text and a function that maps its ranges to stored ranges.
-    fn for_each_layer(
+    pub fn for_each_layer(
         &mut self,
         stored: &[u8],
         escaped: bool,

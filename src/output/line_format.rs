@@ -54,21 +54,12 @@ impl LineFormat {
         }
     }
 
-    /// Reports fields of a template that no event has, and removed fields that raw lines still contain.
+    /// Reports fields of a template that no event has.
     pub fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) {
         if let LineFormat::Template(template) = self {
             template.check(input, settings, "format", diags);
         } else if *self == LineFormat::Beats {
             event_fields::check_time_is_kept(input, settings, diags);
-        } else if let (LineFormat::Raw, Some(stage @ ("drop" | "keep"))) = (self, input.edited_by) {
-            let help =
-                format!("use another format, mask them with `redact`, or move `{stage}` to the other sinks");
-            diags.warning(
-                settings.range_at(&["format"]),
-                format!("raw lines still contain the fields that `{stage}` removes"),
-                "the text as it was read",
-                Some(help),
-            );
         }
     }
 

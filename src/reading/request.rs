@@ -99,6 +99,17 @@ impl LogRequest {
         self
     }
 
+    /// Lets the later stages leave `message` and `raw` as the log has them.
+    pub fn keeping_text(mut self) -> LogRequest {
+        if let Some(parse) = self.pipeline["stages"][0].get_mut("parse") {
+            if parse.is_string() {
+                *parse = json!({ "format": parse });
+            }
+            parse["keep_text"] = true.into();
+        }
+        self
+    }
+
     /// Appends the command's own stage, which may drop events but adds no fields.
     pub fn select(self, stage: impl stages::Map + 'static) -> LogRequest {
         LogRequest { own_stage: Some((self.stage_list().len(), Box::new(stage))), ..self }

@@ -168,7 +168,8 @@ impl Dedot {
         rename(&mut names, &self.with);
         for (pair, name) in pairs.zip(names) {
             if !record_fields::has_key(batch, pair, &name) {
-                batch.pairs[pair].key = batch.text.push(name.as_bytes());
+                let is_computed = batch.pairs[pair].key.is_computed();
+                batch.pairs[pair].key = batch.text.push(name.as_bytes()).computed(is_computed);
             }
         }
     }

@@ -1,14 +1,15 @@
 //! `drop`: removes fields.
 //!
-//! * Removes both fields set by stages and the record's own fields.
+//! * Removes both fields set by stages and the record's own fields. The latter also leave the [text](TextEditor).
 //! * A row keeps the values that its id is derived from, so this stage never changes an id.
 
 use crate::config::{Diags, Settings};
-use crate::event::{Batch, Cell, Field, FieldDemand, NO_TIME, RowFlags, Schema};
+use crate::event::{Batch, Cell, Field, FieldDemand, NO_TIME, RowFlags, Schema, Span};
 use crate::expr::field_refs::{self, FieldNames};
 use crate::stages::fields::field_path::{BoundPath, FieldPath};
 use crate::stages::fields::labels;
-use crate::stages::watch::{LeftoverWatch, StepList, Steps};
+use crate::stages::fields::text_edit::{NewMessage, TextEditor, is_message_key};
+use crate::stages::watch::{StepList, Steps};
 
 use super::{Map, Stage, StageKind};
 
@@ -22,8 +23,8 @@ pub const KIND: StageKind = StageKind {
 
 /// Removes fields, for example `drop: [request_id, user.email]`. A name is a [path](../concepts/fields.md): it covers
 /// everything below it, and `*` stands for any one part.
-/// `message` cannot be removed, and some sinks always write a time. A key that `parse` has read as the time or level is
-/// already absent from the output; to remove its value, name `timestamp` or `level`.
+/// A parsed field also leaves `message` and `raw`. Dropping the message, or the key that `parse` has read it from, empties it.
+/// To remove a key that `parse` has read as the time or level, name `timestamp` or `level`; some sinks always write a time.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 pub struct DropSettings(FieldNames);
 
@@ -33,24 +34,15 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
         if let Some(reason) = protection_reason(field_refs::without_backticks(name)) {
             let range = names.range(settings, &[], at);
             diags.error(range, format!("`{name}` cannot be dropped: {reason}"), "protected field", None);
-        } else if name == "msg" {
-            let help = "replace it with `set: { message: … }`; write `record.msg` if records have both keys";
-            diags.warning(
-                names.range(settings, &[], at),
-                "`parse` makes `msg` the message, which cannot be dropped",
-                "stays in the output",
-                Some(help.into()),
-            );
         }
     }
     let paths = names.as_slice().iter().map(|name| FieldPath::with_wildcards(name)).collect();
-    Some(Stage::Map(Box::new(Drop { names, paths, steps: Steps::default(), leftovers: Vec::new() })))
+    Some(Stage::Map(Box::new(Drop { names, paths, steps: Steps::default() })))
 }
 
 /// Returns the reason why a field cannot be removed or renamed, if any.
 pub(super) fn protection_reason(name: &str) -> Option<&'static str> {
     match name {
-        "message" => Some("every event has a message"),
         "engine_time" | "id" => Some("event ids depend on it"),
         "raw" => Some("dead letters and raw output need it"),
         _ => None,
@@ -61,15 +53,13 @@ struct Drop {
     names: FieldNames,
     paths: Vec<FieldPath>,
     steps: Steps,
-    /// One for each path, once the stage is watched.
-    leftovers: Vec<LeftoverWatch>,
 }
 
 impl Map for Drop {
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
         field_refs::check_changed_fields(&self.names, input, settings, diags);
         let mut output = input.clone();
-        for path in &self.paths {
+        for path in self.paths.iter().filter(|path| path.field != Field::MESSAGE) {
             output.remove(path.field, KIND.name);
             if path.field == Field::STREAM {
                 output.lost_by_joining = Some(KIND.name);
@@ -80,9 +70,6 @@ impl Map for Drop {
 
     fn watch(&mut self, list: &mut StepList<'_>) {
         self.steps = list.selection(&self.paths, &self.names);
-        for at in 0..self.paths.len() {
-            self.leftovers.push(list.leftovers(self.names.range(list.settings, &[], at)));
-        }
     }
 
     fn prune(&mut self, demand: &mut FieldDemand) {
@@ -91,48 +78,55 @@ impl Map for Drop {
 
     fn apply(&self, batch: &mut Batch) {
         self.steps.observe(batch);
-        for (at, path) in self.paths.iter().enumerate() {
-            if path.has_wildcards() {
-                labels::remove(batch, path);
-            }
-            let bound = path.bind(batch);
-            for row in 0..batch.rows.len() {
-                if batch.rows[row].alive() {
-                    remove_covered(batch, row, &bound, self.leftovers.get(at));
-                }
-            }
-            clear(batch, path.field);
+        for path in self.paths.iter().filter(|path| path.has_wildcards()) {
+            labels::remove(batch, path);
         }
+
+        let bound = Vec::from_iter(self.paths.iter().map(|path| path.bind(batch)));
+        let mut editor = TextEditor::default();
+        for row in 0..batch.rows.len() {
+            if batch.rows[row].alive() {
+                editor.begin(batch, row);
+                bound.iter().for_each(|path| remove_covered(batch, row, path, &mut editor));
+                editor.finish(batch, row, NewMessage::Moved);
+            }
+        }
+
+        self.paths.iter().for_each(|path| clear(batch, path.field));
         batch.forget_consumed(|member| self.paths.iter().any(|path| path.name == member));
     }
 }
 
 /// Removes what a path covers, except the assigned value of its own field.
-fn remove_covered(batch: &mut Batch, row: usize, bound: &BoundPath, leftovers: Option<&LeftoverWatch>) {
-    bound.path.remove_joined(batch, row);
+fn remove_covered(batch: &mut Batch, row: usize, bound: &BoundPath, editor: &mut TextEditor) {
+    let path = &bound.path;
+    path.remove_joined(batch, row);
 
     let found = bound.resolve(batch, row);
-    let alias_target = bound.path.field.alias_target();
-    if !found.covers_any() && alias_target.is_none() || bound.has_namesake(batch, row, &found) {
-        return;
+    // `parse` may have made a key such as `msg` or `target` a built-in field.
+    let read_as = if found.has_exact { None } else { path.field.alias_target() };
+    if path.field == Field::MESSAGE
+        || read_as == Some(Field::MESSAGE) && is_message_key(batch, row, path.own_name())
+    {
+        batch.rows[row].message = Span::EMPTY;
+    } else if read_as == Some(Field::MESSAGE) {
+        editor.note_inner_message(batch, row, path.own_name());
+    } else if path.field == Field::LOGGER {
+        editor.note_logger(batch, row, Cell::Missing);
+    } else if read_as == Some(Field::LOGGER) && batch.has_raw_key(&batch.rows[row], path.own_name()) {
+        editor.note_logger(batch, row, Cell::Missing);
+        batch.set(row, Field::LOGGER, Cell::Missing);
     }
 
-    if let Some(leftovers) = leftovers {
-        leftovers.note_path(batch, row, bound, Cell::Missing);
-    }
     if found.covers_any() {
-        bound.remove(batch, row, &found);
-    } else if alias_target == Some(Field::LOGGER)
-        && batch.has_raw_key(&batch.rows[row], bound.path.own_name())
-    {
-        // `parse` has moved a record field such as `target` to the logger.
-        batch.set(row, Field::LOGGER, Cell::Missing);
+        bound.remove_except_namesake(batch, row, &found);
     }
 }
 
 /// Clears the value that a stage or the source set. A record field of the same name is unaffected.
 pub(super) fn clear(batch: &mut Batch, field: Field) {
     match field {
+        Field::MESSAGE => {}
         Field::LEVEL => batch.rows.iter_mut().for_each(|row| row.level = None),
         Field::TIMESTAMP => batch.rows.iter_mut().for_each(|row| {
             row.timestamp = NO_TIME;
@@ -166,7 +160,8 @@ mod tests {
         let cases = [
             (json!("a"), "user={\"id\":7,\"name\":\"x\"} user.id=8"),
             (json!(["a", "user.id"]), "user={\"name\":\"x\"}"),
-            (json!(["user"]), "a=1 a=2 user.id=8"),
+            (json!(["user"]), "a=1 a=2"),
+            (json!(["`user`"]), "a=1 a=2 user.id=8"),
             (json!(["user.*"]), "a=1 a=2"),
             (json!(["a.*", "us.*"]), "a=1 user={\"id\":7,\"name\":\"x\"} a=2 user.id=8"),
             (json!([]), "a=1 user={\"id\":7,\"name\":\"x\"} a=2 user.id=8"),
@@ -212,7 +207,7 @@ mod tests {
 
     #[test]
     fn id_inputs_cannot_be_dropped() {
-        for name in ["message", "raw", "id", "engine_time"] {
+        for name in ["raw", "id", "engine_time"] {
             let Err(findings) = stage("drop", json!([name])) else { panic!("{name} was dropped") };
             assert!(findings[0].starts_with(&format!("`{name}` cannot be dropped")), "{findings:?}");
         }

@@ -6,3 +6,4 @@ pub mod field_writer;
 pub mod keyed_state;
 pub mod labels;
 pub mod record_fields;
+pub mod text_edit;

@@ -191,7 +191,11 @@ impl Filter {
 
         let mut all = Vec::new();
         all.extend(self.condition.as_ref().map(|condition| condition.requirement(upstream)));
-        all.extend(self.matching.as_ref().map(FilterPattern::requirement));
+        if self.matching.is_some() && upstream.schema.has_set_text {
+            all.push(Requirement::Unknown("`set` may change the text".into()));
+        } else {
+            all.extend(self.matching.as_ref().map(FilterPattern::requirement));
+        }
         if all.is_empty() {
             return Requirement::Unknown("an exclusion alone needs no literal".into());
         }

@@ -1,6 +1,7 @@
 //! `keep`: removes all fields except the listed ones.
 //!
 //! * `timestamp`, `message` and `stream` are always kept.
+//! * The removed fields also leave the [text](TextEditor), unless the list names `message` or `raw`.
 //! * A dotted name that refers to a nested field keeps only that member, under the dotted name. With a wildcard or through
 //!   a list, the members stay in their objects.
 
@@ -14,7 +15,8 @@ use crate::expr::json_edit::{any_covers, json_of, write_only};
 use crate::stages::fields::field_path::{BoundPath, FieldPath, store};
 use crate::stages::fields::labels;
 use crate::stages::fields::record_fields;
-use crate::stages::watch::{LeftoverWatch, StepList, Steps};
+use crate::stages::fields::text_edit::{NewMessage, TextEditor};
+use crate::stages::watch::{StepList, Steps};
 
 use super::drop::clear;
 use super::{Map, Stage, StageKind};
@@ -28,7 +30,8 @@ pub const KIND: StageKind = StageKind {
 };
 
 /// Keeps only the named fields, for example `keep: [level, deployment, tool.name]`. `timestamp`, `message` and `stream`
-/// are always kept; `drop` removes the first and the last. A name is a [path](../concepts/fields.md), as in `drop`.
+/// are always kept; `drop` removes the first and the last. A name is a [path](../concepts/fields.md), as in `drop`. The
+/// other fields also leave `message` and `raw`, unless the list names one of these.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 pub struct KeepSettings(FieldNames);
 
@@ -38,7 +41,8 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
     let named = paths.iter().map(|path| Field::named(path.name.strip_suffix(".*").unwrap_or(path.name)));
     // An alias such as `severity` also keeps the field that it is parsed into.
     let fields = named.flat_map(|field| std::iter::once(field).chain(field.alias_target())).collect();
-    Some(Stage::Map(Box::new(Keep { names, paths, fields, steps: Steps::default(), leftovers: None })))
+    let keeps_text = paths.iter().any(|path| matches!(path.field, Field::MESSAGE | Field::RAW));
+    Some(Stage::Map(Box::new(Keep { names, paths, fields, keeps_text, steps: Steps::default() })))
 }
 
 const ALWAYS: [Field; 6] =
@@ -49,8 +53,8 @@ struct Keep {
     paths: Vec<FieldPath>,
     /// The fields that are kept whole.
     fields: Vec<Field>,
+    keeps_text: bool,
     steps: Steps,
-    leftovers: Option<LeftoverWatch>,
 }
 
 impl Keep {
@@ -65,6 +69,8 @@ impl Map for Keep {
         let mut output = Schema::default();
         output.unnested = input.unnested;
         output.redacted = input.redacted;
+        output.keeps_text = input.keeps_text;
+        output.has_set_text = input.has_set_text;
         (output.filtered, output.parsed) = (input.filtered, input.parsed);
         (output.conditional, output.lost_by_joining) = (input.conditional, input.lost_by_joining);
         (output.partly_parsed, output.edited_by) = (input.partly_parsed, input.parsed.then_some(KIND.name));
@@ -96,7 +102,6 @@ impl Map for Keep {
 
     fn watch(&mut self, list: &mut StepList<'_>) {
         self.steps = list.selection(&self.paths, &self.names);
-        self.leftovers = Some(list.leftovers(list.settings.range()));
     }
 
     fn prune(&mut self, demand: &mut FieldDemand) {
@@ -124,12 +129,27 @@ impl Map for Keep {
         );
         let partial = Vec::from_iter(columns.iter().copied().filter(is_partial));
         let mut kept = KeptParts::default();
+        let mut editor = TextEditor::default();
+        let edits_text = !self.keeps_text && !batch.keeps_text;
+        let removes_logger = columns.contains(&Field::LOGGER);
         for row in 0..batch.rows.len() {
-            if batch.rows[row].alive() && (batch.rows[row].fields_len > 0 || !partial.is_empty()) {
-                if let Some(leftovers) = &self.leftovers {
-                    leftovers.note_all_except(batch, row, &self.paths);
+            let has_fields = batch.rows[row].fields_len > 0 || !partial.is_empty() || removes_logger;
+            if !batch.rows[row].alive() || !has_fields {
+                continue;
+            }
+
+            if edits_text {
+                editor.begin(batch, row);
+                if removes_logger {
+                    editor.note_logger(batch, row, Cell::Missing);
                 }
-                kept.find(batch, row, &bound);
+                // The text has the kept members in their objects.
+                kept.find(batch, row, &bound, Members::Stay);
+                kept.remove_others(batch, row, &partial);
+                editor.finish(batch, row, NewMessage::Moved);
+            }
+            if !edits_text || kept.has_members {
+                kept.find(batch, row, &bound, Members::Lift);
                 kept.remove_others(batch, row, &partial);
             }
         }
@@ -173,8 +193,18 @@ struct KeptParts {
     paths: Vec<KeyPath<'static>>,
     /// The members of objects that become dotted keys.
     lifted: Vec<RecordField>,
+    /// Whether there are such members, also if they stay.
+    has_members: bool,
     inner: Vec<KeyPath<'static>>,
     buffer: Vec<u8>,
+}
+
+/// What happens to a single member of an object that a name keeps.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Members {
+    Stay,
+    /// It becomes a dotted key.
+    Lift,
 }
 
 /// How much of a value is kept.
@@ -186,7 +216,8 @@ enum Kept {
 }
 
 impl KeptParts {
-    fn find(&mut self, batch: &mut Batch, row: usize, names: &[BoundPath]) {
+    fn find(&mut self, batch: &mut Batch, row: usize, names: &[BoundPath], members: Members) {
+        self.has_members = false;
         self.pairs.clear();
         self.paths.clear();
         for name in names {
@@ -205,15 +236,25 @@ impl KeptParts {
                 && found.path.text.contains(&b'.')
                 && !batch.record_fields(&batch.rows[row]).iter().any(is_key)
                 && !names.iter().any(is_parent);
-            if !is_member || name.path.has_wildcards() {
+            let is_lifted = is_member && !name.path.has_wildcards();
+            self.has_members |= is_lifted;
+            if !is_lifted || members == Members::Stay {
                 self.paths.push(found.path);
                 continue;
             }
 
-            self.buffer.clear();
-            let cell = name.exact_value(batch, row, found.path).to_cell(&mut self.buffer);
-            let value = store(batch, cell, &self.buffer);
-            self.lifted.push(RecordField { key: batch.text.push(name.path.name.as_bytes()), value });
+            let is_computed = !record_fields::is_parsed(batch, row, found.path);
+            let value = name.exact_value(batch, row, found.path);
+            let value = match batch.cell_of(value) {
+                Some(cell) => cell,
+                None => {
+                    self.buffer.clear();
+                    let cell = value.to_cell(&mut self.buffer);
+                    store(batch, cell, &self.buffer)
+                }
+            };
+            let key = batch.text.push(name.path.name.as_bytes()).computed(is_computed);
+            self.lifted.push(RecordField { key, value });
         }
     }
 

@@ -95,6 +95,8 @@ pub struct Parse {
     reparse: OnceLock<()>,
     /// Set if records may have a log line inside.
     unwrap: Option<EnvelopeFields>,
+    /// See [`Batch::keeps_text`].
+    keeps_text: bool,
     /// See [`Scan::serve_reader`].
     serves_reader: bool,
     /// Whether the format matches any record.
@@ -117,6 +119,7 @@ impl Default for Parse {
             explicit_multiline: false,
             reparse: OnceLock::new(),
             unwrap: None,
+            keeps_text: false,
             serves_reader: false,
             matches: Steps::default(),
         }
@@ -221,6 +224,7 @@ impl Parse {
                 ),
             }
         }
+        parse.keeps_text = map.keep_text;
         parse.date_order = map.date_order.map(DateOrder::to_orders);
         parse.unwrap = map.unwrap.clone().and_then(Toggle::get);
         if parse.unwrap.is_some() && (!matches!(parse.format, ParseFormat::Auto) || map.field.is_some()) {
@@ -312,6 +316,8 @@ impl Parse {
         now: Nanos,
         f: impl FnOnce(MultilineBatch<'_>),
     ) {
+        batch.keeps_text |= self.keeps_text;
+
         // Take the scratch out while in use, so that a panic leaves it empty rather than inconsistent.
         let mut scratch = SCRATCH.with(|scratch| scratch.take());
         let has_guessed = |state: &ParseState| state.slots.iter().any(|slot| slot.zone_state.guessed_order);
@@ -443,6 +449,7 @@ impl Scan for Parse {
         }
         let mut schema = input.clone();
         schema.mark_parsed();
+        schema.keeps_text |= self.keeps_text;
         for field in [Field::TIMESTAMP, Field::LEVEL, Field::LEVEL_TEXT, Field::LOGGER] {
             schema.set_known(field, Presence::Maybe, "parse");
         }

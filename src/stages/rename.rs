@@ -1,19 +1,21 @@
 //! `rename`: renames fields.
 //!
 //! * All renames of a stage apply at once, so two fields can swap names.
+//! * The text keeps the old names. A value that is replaced also leaves the [text](TextEditor).
 //! * A value that does not fit the new field's type keeps its old name and is counted as a type miss.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::config::{Diags, Settings};
-use crate::event::key_path::KeyPath;
+use crate::event::key_path::{KeyPath, PathReach};
 use crate::event::{Batch, Cell, Field, FieldType, Presence, RecordField, Schema, Span, Value};
 use crate::expr::field_refs;
 use crate::expr::json_edit::JsonEdit;
 use crate::stages::fields::field_path::{BoundPath, FieldPath, ResolvedPath, store};
 use crate::stages::fields::field_writer::{FieldWriter, as_level, as_time, read_only_reason};
 use crate::stages::fields::record_fields;
-use crate::stages::watch::{LeftoverWatch, StepList, Steps};
+use crate::stages::fields::text_edit::{NewMessage, TextEditor};
+use crate::stages::watch::{StepList, Steps};
 use crate::text::ndjson::RESERVED;
 
 use super::drop::{clear, protection_reason};
@@ -38,7 +40,10 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
     for (old, new) in names {
         let from = FieldPath::new(&old);
         let to = FieldPath::new(&new);
-        if let Some(reason) = protection_reason(from.name) {
+        let is_message = from.field == Field::MESSAGE;
+        if let Some(reason) =
+            protection_reason(from.name).or(is_message.then_some("every event has a message"))
+        {
             let range = settings.key_at(&[&old]);
             diags.error(range, format!("`{old}` cannot be renamed: {reason}"), "protected field", None);
             continue;
@@ -60,7 +65,6 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
             steps: Steps::default(),
             fits: Steps::default(),
             listed_target: Steps::default(),
-            leftovers: None,
         });
     }
 
@@ -119,8 +123,6 @@ struct Rename {
     /// Whether any value has the type of a built-in new name.
     fits: Steps,
     listed_target: Steps,
-    /// For the value that the new name held.
-    leftovers: Option<LeftoverWatch>,
 }
 
 /// A rename that changes only the last part. Values in a list then stay in their elements.
@@ -178,8 +180,6 @@ impl Map for Renames {
     }
 
     fn watch(&mut self, list: &mut StepList<'_>) {
-        let sources = Vec::from_iter(self.0.iter().map(|rename| rename.from));
-
         for rename in &mut self.0 {
             let range = list.settings.key_at(&[&rename.old]);
             rename.steps = if list.is_outside_record(rename.to.field) {
@@ -187,16 +187,15 @@ impl Map for Renames {
             } else {
                 list.source(rename.from, range.clone())
             };
-            rename.steps.add(list.overlap(rename.from, &sources, range.clone()));
-            rename.steps.add(list.overlap(rename.to, &sources, range.clone()));
+            rename.steps.add(list.namesake(rename.from, range.clone()));
+            rename.steps.add(list.namesake(rename.to, range.clone()));
             if let Some(known) = rename.to.field.known()
                 && !rename.from.is_of_record()
             {
                 let failure = format!("no value so far fits `{}`, which is {}", known.name, known.ty);
                 rename.fits = list.effect(&[&rename.old], failure, "convert it with `set`");
             }
-            rename.listed_target = list.fault(range.clone());
-            rename.leftovers = Some(list.leftovers(range));
+            rename.listed_target = list.fault(range);
         }
     }
 
@@ -225,12 +224,18 @@ impl Map for Renames {
         batch.forget_consumed(|member| self.0.iter().any(|rename| rename.from.name == member));
 
         let mut have_fitted = vec![None; moves.len()];
+        let mut editor = TextEditor::default();
         for of_row in taken.values.chunk_by(|a, b| a.row == b.row) {
+            let row = of_row[0].row;
+            editor.begin(batch, row);
             for of_rename in of_row.chunk_by(|a, b| a.rename == b.rename) {
                 moves[of_rename[0].rename].clear_target(batch, &of_rename[0]);
             }
+            editor.finish(batch, row, NewMessage::Moved);
+
             for value in of_row {
-                *have_fitted[value.rename].get_or_insert(false) |= moves[value.rename].put(batch, value);
+                let fits = moves[value.rename].put(batch, value, &mut editor);
+                *have_fitted[value.rename].get_or_insert(false) |= fits;
             }
         }
 
@@ -266,6 +271,8 @@ struct MovedValue {
     /// The new name, or a dotted key below it.
     key: Span,
     value: Cell,
+    /// Whether the value has a place in the text.
+    is_parsed: bool,
 }
 
 /// The values that the rows of a batch have given up, in the order of rows and renames.
@@ -282,12 +289,9 @@ impl TakenValues {
     fn take_row(&mut self, batch: &mut Batch, row: usize, moves: &[Move<'_>]) {
         for (at, one) in moves.iter().enumerate() {
             let found = one.source.resolve(batch, row);
-            let has_moved = self.read(
-                batch,
-                MovedValue { row, rename: at, key: one.key, value: Cell::Missing },
-                one,
-                &found,
-            );
+            let is_parsed = !one.reads_assigned(&found) && record_fields::is_parsed(batch, row, found.path);
+            let moved = MovedValue { row, rename: at, key: one.key, value: Cell::Missing, is_parsed };
+            let has_moved = self.read(batch, moved, one, &found);
             if has_moved && found.covers_any() && !one.source.has_namesake(batch, row, &found) {
                 self.old_paths.push((at, found));
             }
@@ -310,10 +314,20 @@ impl TakenValues {
 
         self.buffer.clear();
         let single = one.single_value(batch, row, found);
-        if single != Value::Missing || found.has_exact {
-            let cell = single.to_cell(&mut self.buffer);
-            self.values.push(MovedValue { value: store(batch, cell, &self.buffer), ..moved });
-            return true;
+        let has_single = single != Value::Missing || found.has_exact;
+        if has_single {
+            // The text around a parsed value shows its place.
+            let value = match batch.cell_of(single).filter(|_| moved.is_parsed) {
+                Some(cell) => cell,
+                None => {
+                    let cell = single.to_cell(&mut self.buffer);
+                    store(batch, cell, &self.buffer)
+                }
+            };
+            self.values.push(MovedValue { value, ..moved });
+            if !found.has_dotted || !one.is_into_record || one.source.has_namesake(batch, row, found) {
+                return true;
+            }
         }
 
         let stays_in_elements = one.rename.in_elements.is_some() && found.is_only_listed();
@@ -321,7 +335,7 @@ impl TakenValues {
             return false;
         }
 
-        if found.has_listed {
+        if found.has_listed && !has_single {
             let Some(list) = one.source.gather(batch, row, &mut self.buffer) else {
                 batch.counts.type_misses += 1;
                 return false;
@@ -332,15 +346,14 @@ impl TakenValues {
 
         let mut dotted = Vec::new();
         one.source.visit(batch, row, found.path, &mut |covered| {
-            let key = [one.rename.to.name.as_bytes(), covered.below].concat();
-            dotted.push((key, covered.value.to_cell(&mut self.buffer)));
+            if !covered.below.is_empty() && !covered.is_in_list {
+                let key = [one.rename.to.name.as_bytes(), covered.below].concat();
+                dotted.push((key, batch.cell_of(covered.value), covered.value.to_cell(&mut self.buffer)));
+            }
         });
-        for (key, cell) in dotted {
-            self.values.push(MovedValue {
-                key: batch.text.push(&key),
-                value: store(batch, cell, &self.buffer),
-                ..moved
-            });
+        for (key, in_place, copied) in dotted {
+            let value = in_place.unwrap_or_else(|| store(batch, copied, &self.buffer));
+            self.values.push(MovedValue { key: batch.text.push(&key), value, ..moved });
         }
         true
     }
@@ -384,9 +397,15 @@ impl<'a> Move<'a> {
         }
     }
 
-    /// Removes the values that have been read. A key of exactly the old name is the only one, and leaves its placeholder.
+    /// Removes the values that have been read. A key of exactly the old name leaves its placeholder.
     fn remove_source(&self, batch: &mut Batch, row: usize, found: &ResolvedPath) {
-        let path = found.path;
+        // A field outside the record takes one value, so the dotted keys stay.
+        let moves_dotted = found.has_dotted && self.is_into_record;
+        let path = if moves_dotted {
+            found.path
+        } else {
+            KeyPath { reach: found.path.reach.min(PathReach::Lists), ..found.path }
+        };
         let is_old = |batch: &Batch, pair: usize| batch.text.view().equals(batch.pairs[pair].key, path.text);
         let Some(last) = record_fields::range(batch, row).rfind(|pair| is_old(batch, *pair)) else {
             return self.source.edit(batch, row, path, JsonEdit::Remove);
@@ -399,6 +418,9 @@ impl<'a> Move<'a> {
             }
         }
         record_fields::retain(batch, row, |batch, pair| !is_old(batch, pair));
+        if moves_dotted {
+            self.source.edit(batch, row, path, JsonEdit::Remove);
+        }
     }
 
     /// Whether the value is outside the record.
@@ -450,31 +472,50 @@ impl<'a> Move<'a> {
         if found.is_only_listed() {
             self.rename.listed_target.report_fault(|| format!("does not cover `{}` in the elements of a list, and writes it beside them; use `set` to replace those", to.name));
         } else if found.covers_any() {
-            if let Some(leftovers) = &self.rename.leftovers {
-                leftovers.note_path(batch, moved.row, target, moved.value);
-            }
             target.remove(batch, moved.row, &found);
         }
     }
 
     /// Stores a value under its new name, or under the old one if its type does not fit. Returns whether it fits.
-    fn put(&self, batch: &mut Batch, moved: &MovedValue) -> bool {
+    fn put(&self, batch: &mut Batch, moved: &MovedValue, editor: &mut TextEditor) -> bool {
+        let to = self.rename.to.field;
+        let replaces_text =
+            matches!(to, Field::MESSAGE | Field::LOGGER) && matches!(moved.value, Cell::Text(_));
+        if replaces_text {
+            editor.begin(batch, moved.row);
+            if to == Field::LOGGER {
+                editor.note_logger(batch, moved.row, Cell::Missing);
+            }
+        }
         let fits = self.try_put(batch, moved).is_some();
+        if replaces_text {
+            editor.finish(
+                batch,
+                moved.row,
+                if moved.is_parsed { NewMessage::Moved } else { NewMessage::Composed },
+            );
+        }
+
         if !fits {
             batch.counts.type_misses += 1;
-            let key = batch.text.push(self.unfit_name.as_bytes());
+            let key = batch.text.push(self.unfit_name.as_bytes()).computed(!moved.is_parsed);
             record_fields::push(batch, moved.row, RecordField { key, value: moved.value });
         }
         fits
     }
 
-    fn try_put(&self, batch: &mut Batch, &MovedValue { row, key, value, .. }: &MovedValue) -> Option<()> {
+    fn try_put(
+        &self,
+        batch: &mut Batch,
+        &MovedValue { row, key, value, is_parsed, .. }: &MovedValue,
+    ) -> Option<()> {
         if self.is_into_record {
             let place = if key == self.key {
                 record_fields::range(batch, row).find(|pair| batch.pairs[*pair].key == self.placeholder)
             } else {
                 None
             };
+            let key = key.computed(!is_parsed);
             return match place {
                 Some(pair) => {
                     batch.pairs[pair] = RecordField { key, value };

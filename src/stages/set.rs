@@ -1,7 +1,9 @@
 //! `set`: computes fields.
 //!
 //! * Assignments run in file order, so an expression sees the results of earlier ones.
-//! * A missing or oversized result leaves the field unchanged.
+//! * A missing or oversized result leaves the field unchanged, unless the expression reads that field: it is then removed,
+//!   because it was to be masked or converted. A built-in field keeps its value.
+//! * The [text](TextEditor) shows the new value of a parsed field.
 //! * Assignments that nothing uses are removed before the run.
 
 use std::cell::RefCell;
@@ -11,7 +13,8 @@ use std::sync::OnceLock;
 use super::fields::field_path::{BoundPath, FieldPath, store};
 use super::fields::field_writer::{FieldWriter, read_only_reason};
 use super::fields::record_fields;
-use super::watch::{LeftoverWatch, StepList, Steps};
+use super::fields::text_edit::{NewMessage, TextEditor};
+use super::watch::{StepList, Steps};
 use super::{Map, Stage, StageKind};
 use crate::config::document::NodeValue;
 use crate::config::{Diags, Settings};
@@ -37,7 +40,9 @@ thread_local! {
 }
 
 /// Maps field names to [expressions](expressions.md#computed-values), for example
-/// `set: { status_class: floor(status / 100), team: labels.team ?? "unknown" }`.
+/// `set: { status_class: floor(status / 100), team: labels.team ?? "unknown" }`. The new value of a parsed field also
+/// takes its place in `message` and `raw`. An expression that reads its own field and has no result removes that field;
+/// `?? NAME` keeps it.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 pub struct SetSettings(BTreeMap<String, SetValue>);
 
@@ -75,12 +80,15 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
         let value = Expr::from_setting(&text, settings, &[name], diags);
         assignments.extend(value.map(|value| Assignment::new(name, value.into())));
     }
-    (assignments.len() == entries.len()).then(|| Stage::Map(Box::new(Set(assignments))))
+    (assignments.len() == entries.len()).then(|| Stage::Map(Box::new(Set { assignments, edits_text: true })))
 }
 
-/// A stage that computes one field.
+/// A stage that computes one field, and leaves the text as it is.
 pub fn assign(field: Field, value: ValueExpr) -> Box<dyn Map> {
-    Box::new(Set(vec![Assignment::new(&format!("`{}`", field.name()), value)]))
+    Box::new(Set {
+        assignments: vec![Assignment::new(&format!("`{}`", field.name()), value)],
+        edits_text: false,
+    })
 }
 
 /// The type of a field after it is set to values of the type `found`. The error is a message and its help.
@@ -100,7 +108,10 @@ pub fn stored_type(field: Field, found: Option<FieldType>) -> Result<FieldType, 
     Err((format!("`{}` is {wanted}, this value is {found}", field.name()), help))
 }
 
-struct Set(Vec<Assignment>);
+struct Set {
+    assignments: Vec<Assignment>,
+    edits_text: bool,
+}
 
 struct Assignment {
     /// The key in the settings.
@@ -110,10 +121,13 @@ struct Assignment {
     value: ValueExpr,
     /// The expression reads the field that it sets, as when masking it.
     is_update: bool,
+    /// The expression reads the message, under any name.
+    reads_message: bool,
+    /// What is removed if the expression has no result.
+    unset: Option<FieldPath>,
     /// Set if the expression only names a field. All that its path covers is then copied.
     copied: Option<FieldPath>,
     steps: Steps,
-    leftovers: Option<LeftoverWatch>,
     /// Set once a type miss was logged.
     warned: OnceLock<()>,
 }
@@ -127,6 +141,7 @@ impl Assignment {
 
         // An update replaces only what it can read, or `user ?? "none"` would remove `user.id`.
         let is_update = demand.reads(field);
+        let unset = (is_update && value.last_resort() != Some(field)).then_some(target);
         let target = if is_update { target.to_single() } else { target };
         let is_plain = |copied: &Field| {
             copied.known().is_none() && !is_update && !target.is_literal() && field.known().is_none()
@@ -138,21 +153,35 @@ impl Assignment {
             field,
             value,
             is_update,
+            reads_message: is_update
+                || [Field::MESSAGE, Field::RAW, Field::named("msg")]
+                    .into_iter()
+                    .any(|text| demand.reads(text)),
+            unset,
             copied,
             steps: Steps::default(),
-            leftovers: None,
             warned: OnceLock::new(),
         }
     }
 
     /// Writes an update to where the name was read from, so that the old value does not remain under another name.
-    fn update(&self, writer: &FieldWriter, batch: &mut Batch, row: usize, cell: Cell) {
+    fn update(
+        &self,
+        writer: &FieldWriter,
+        batch: &mut Batch,
+        row: usize,
+        cell: Cell,
+        editor: &mut TextEditor,
+    ) {
         let name = self.field.name();
         if let Some(target @ (Field::MESSAGE | Field::LOGGER)) = self.field.alias_target()
             && batch.assigned_value(row, self.field) == Value::Missing
             && !writer.target.resolve(batch, row).has_exact
             && batch.value(row, self.field) != Value::Missing
         {
+            if target == Field::LOGGER {
+                editor.note_logger(batch, row, cell);
+            }
             return FieldWriter::new(batch, target).write(batch, row, cell);
         }
         let is_text = self.field.known().is_some_and(|known| known.ty == FieldType::Text);
@@ -223,6 +252,7 @@ impl Assignment {
         batch: &mut Batch,
         row: usize,
         cell: Cell,
+        editor: &mut TextEditor,
     ) {
         // Each element would get the values of all.
         let is_listed = |path: &BoundPath| path.resolve(batch, row).is_only_listed();
@@ -231,17 +261,36 @@ impl Assignment {
             return;
         }
 
-        // A value that is converted to a number or a time is not meant to vanish.
-        let may_be_mask = self.field.known().is_none() && (!self.is_update || matches!(cell, Cell::Text(_)));
-        if may_be_mask && let Some(leftovers) = &self.leftovers {
-            leftovers.note_path(batch, row, &writer.target, cell);
+        editor.note_write(self.target.own_name(), cell);
+        if self.field == Field::LOGGER {
+            editor.note_logger(batch, row, cell);
         }
-
         if self.is_update {
-            self.update(writer, batch, row, cell);
+            self.update(writer, batch, row, cell, editor);
         } else {
             writer.write(batch, row, cell);
         }
+    }
+
+    fn new_message(&self) -> NewMessage {
+        if self.reads_message { NewMessage::Updated } else { NewMessage::Composed }
+    }
+}
+
+/// Removes the field of an update that has no result.
+fn unset(batch: &mut Batch, row: usize, path: &BoundPath) {
+    let field = path.path.field;
+    let found = path.resolve(batch, row);
+    if found.is_assigned && (field.known().is_some() || field.is_label()) {
+        return;
+    }
+
+    path.path.remove_joined(batch, row);
+    if found.covers_any() {
+        path.remove(batch, row, &found);
+    }
+    if found.is_assigned {
+        batch.set(row, field, Cell::Missing);
     }
 }
 
@@ -259,14 +308,18 @@ impl Map for Set {
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
         let mut schema = input.clone();
         schema.lost_by_joining = Some(KIND.name);
-        for assignment in &self.0 {
+        schema.has_set_text |= !input.keeps_text;
+        for assignment in &self.assignments {
             let ty = assignment.check(&schema, settings, diags);
             let presence = match schema.get(assignment.field) {
                 _ if assignment.value.is_always_present(&schema) => Presence::Always,
+                _ if assignment.unset.is_some() && assignment.field.known().is_none() => Presence::Maybe,
                 old => old.map_or(Presence::Maybe, |old| old.presence),
             };
             schema.set(assignment.field, ty, presence, KIND.name);
-            if assignment.is_update || assignment.field.known().is_some_and(|known| known.from == "parse") {
+            if assignment.is_update && input.keeps_text
+                || matches!(assignment.field, Field::LEVEL | Field::TIMESTAMP)
+            {
                 schema.edited_by.get_or_insert(KIND.name);
             }
             // The members of an object are unknown.
@@ -276,43 +329,53 @@ impl Map for Set {
     }
 
     fn watch(&mut self, list: &mut StepList<'_>) {
-        for assignment in &mut self.0 {
+        for assignment in &mut self.assignments {
             let range = list.settings.key_at(&[&assignment.key]);
             assignment.steps = match assignment.copied {
                 Some(copied) => list.copy(copied, range.clone()),
                 None => list.value(&assignment.value, &[&assignment.key]),
             };
             if assignment.field.known().is_none() {
-                assignment.steps.add(list.overlap(assignment.target, &[], range.clone()));
+                assignment.steps.add(list.namesake(assignment.target, range.clone()));
             }
             if let Some(copied) = assignment.copied {
-                assignment.steps.add(list.overlap(copied, &[], range.clone()));
+                assignment.steps.add(list.namesake(copied, range));
             }
             if assignment.field.known().is_none_or(|known| known.ty == FieldType::Text) {
                 list.hide_values();
             }
             list.declare(assignment.field);
-            assignment.leftovers = Some(list.leftovers(range));
         }
     }
 
     fn apply(&self, batch: &mut Batch) {
-        let writers =
-            Vec::from_iter(self.0.iter().map(|assignment| FieldWriter::at(batch, assignment.target)));
-        let sources = Vec::from_iter(self.0.iter().map(|assignment| Some(assignment.copied?.bind(batch))));
+        let writers = Vec::from_iter(
+            self.assignments.iter().map(|assignment| FieldWriter::at(batch, assignment.target)),
+        );
+        let sources =
+            Vec::from_iter(self.assignments.iter().map(|assignment| Some(assignment.copied?.bind(batch))));
+        let unsets =
+            Vec::from_iter(self.assignments.iter().map(|assignment| Some(assignment.unset?.bind(batch))));
+        let mut editor = TextEditor::default();
         SCRATCH.with_borrow_mut(|(scratch, text)| {
             for row in 0..batch.rows.len() {
                 if !batch.rows[row].alive() {
                     continue;
                 }
-                for (at, assignment) in self.0.iter().enumerate() {
+                for (at, assignment) in self.assignments.iter().enumerate() {
                     assignment.steps.observe_row(batch, row);
                     let misses = batch.counts.type_misses;
+                    editor.begin(batch, row);
                     if let Some(cell) = assignment.compute(batch, row, sources[at].as_ref(), scratch, text) {
-                        assignment.write(&writers[at], sources[at].as_ref(), batch, row, cell);
+                        assignment.write(&writers[at], sources[at].as_ref(), batch, row, cell, &mut editor);
+                    } else if let Some(path) = &unsets[at] {
+                        unset(batch, row, path);
+                    }
+                    if self.edits_text {
+                        editor.finish(batch, row, assignment.new_message());
                     }
                     if batch.counts.type_misses > misses && assignment.warned.set(()).is_ok() {
-                        tracing::warn!("`set` leaves `{}` unchanged where the result is too large or does not fit its type", assignment.field.name());
+                        tracing::warn!("`set` does not write `{}` where the result is too large or does not fit its type", assignment.field.name());
                     }
                 }
             }
@@ -320,21 +383,21 @@ impl Map for Set {
     }
 
     fn pushdown_hint(&self, _input: &Schema, _stage_literals: StageLiterals<'_>) -> PushdownHint {
-        match self.0.iter().any(|assignment| assignment.field.known().is_some()) {
+        match self.assignments.iter().any(|assignment| assignment.field.known().is_some()) {
             true => PushdownHint::Opaque("it changes a built-in field"),
             false => PushdownHint::Adds,
         }
     }
 
     fn prune(&mut self, demand: &mut FieldDemand) {
-        self.0.reverse();
-        self.0.retain(|assignment| {
-            let is_needed = demand.needs(assignment.field);
+        self.assignments.reverse();
+        self.assignments.retain(|assignment| {
+            let is_needed = demand.needs(assignment.field) || self.edits_text && demand.reads_text();
             if is_needed {
                 assignment.value.add_demand(demand);
             }
             is_needed
         });
-        self.0.reverse();
+        self.assignments.reverse();
     }
 }

@@ -4,11 +4,10 @@
 //! * A step that has applied once is no longer watched, and then costs one atomic load.
 //! * Each warning is logged once. It changes no event, exit code or readiness.
 //!
-//! The plan lets each stage list its steps ([`StepList`]). The stage shows them its events ([`Steps`], [`LeftoverWatch`]),
+//! The plan lets each stage list its steps ([`StepList`]). The stage shows them its events ([`Steps`]),
 //! and the engine asks the [`StepWatch`] for the warnings.
 
 pub(crate) mod leaves;
-mod leftovers;
 mod probe;
 mod step;
 mod step_list;
@@ -20,7 +19,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use memchr::memmem;
 
-pub use leftovers::LeftoverWatch;
 use probe::{Need, Probe};
 pub use step::Steps;
 use step::{Step, StepState};
@@ -134,15 +132,6 @@ impl StepWatch {
                 if step.probe.required_name().is_some_and(|name| has_key(batch.text.buf(), name)) {
                     step.close(StepState::Applied);
                 }
-            }
-        }
-    }
-
-    /// Looks at a batch that a sink is about to write.
-    pub fn observe_output(&self, batch: &Batch) {
-        for removed in &batch.removed {
-            if let Some(step) = self.steps.get(removed.step) {
-                leftovers::check(step, batch, removed);
             }
         }
     }

@@ -178,7 +178,7 @@ fn stages_agree_with_a_dictionary_or_say_why_not() {
         let is_refused = results.is_empty() && output.stderr.contains("× no event has a field");
         if results == [&expected[..]; 3] {
             equal += 1;
-        } else if !is_refused && !output.stderr.contains("does not cover") {
+        } else if !is_refused && !output.stderr.contains("in the elements of a list") {
             silent.push(format!("{record} {edits:?}\nexpected {expected:?}\n{}", output.text()));
         }
     }
@@ -216,7 +216,16 @@ fn paths_cover_every_store_but_no_other_field() {
         (r#"{"severity":"info","level":"gold"}"#, "drop: level", json!({ "record.level": "gold" })),
         (r#"{"id":1,"order":2}"#, "rename: { order: record.id }", json!({ "record.id": 2 })),
         (r#"{"labels":{"team":"a"}}"#, "set: { labels.team: 1 }", json!({ "labels": {}, "labels.team": 1 })),
-        (r#"{"user":"ann","user.id":1}"#, "drop: user", json!({ "user.id": 1 })),
+        (r#"{"user":"ann","user.id":1}"#, "drop: user", json!({})),
+        (r#"{"user":"ann","user.id":1}"#, "rename: { user: u }", json!({ "u": "ann", "u.id": 1 })),
+        (r#"{"card":"4111","a":1}"#, "set: { card: 'capture(card, \"^(x)\")' }", json!({ "a": 1 })),
+        (r#"{"l":[{"card":"4111"}]}"#, "set: { l.card: sha256(l.card) }", json!({ "l": [{}] })),
+        (r#"{"size":"-"}"#, "set: { size: float(size) ?? size }", json!({ "size": "-" })),
+        (
+            r#"{"level":"warn"}"#,
+            "set: { level: 'capture(text(level), \"^(x)\")' }",
+            json!({ "level": "WARN" }),
+        ),
         (r#"{"user.id":1}"#, "set: { user: user ?? 0 }", json!({ "user.id": 1, "user": 0 })),
         (
             r#"{"l":[{"a":1,"b":2}]}"#,

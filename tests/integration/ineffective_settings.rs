@@ -38,14 +38,13 @@ fn assert_warns(warning: &str, settings: [&str; 2], output: impl Fn(&str) -> Str
 fn check_warns_about_stages() {
     let lookup = |file: &str| format!("enrich: {{ lookup: {{ file: {file}, key: user }} }}");
     for (warning, bad, good) in [
-        ("undoes the earlier `drop`", "drop: user; parse: json", "parse: json; drop: user"),
+        ("undoes the earlier `drop`", "drop: level; parse: json", "drop: user; parse: json"),
         ("undoes the earlier `keep`", "keep: user; parse: json", "parse: json; keep: user"),
         (
             "undoes the earlier `set`",
+            "set: { level: WARN }; parse: json",
             "set: { user: sha256(user) }; parse: json",
-            "set: { a.x: 1, a.y: a.x + 1 }; parse: json",
         ),
-        ("cannot be dropped", "drop: msg", "drop: record.msg"),
         ("one key, not a path", "redact: { names: [user.email] }", "redact: { names: [email] }"),
         ("write `not lower(path) ==", "filter: lower(path) != '/'", "filter: not lower(path) == '/'"),
         ("write `record.host`", "filter: host == 'a'", "filter: record.host == 'a'"),
@@ -86,7 +85,6 @@ fn check_warns_about_formats() {
     for (warning, formats) in [
         ("enrich: { image: true }", ["{image}", "{record.image}"]),
         ("did you mean `tool.name`", ["{tool}", "{tool.name}"]),
-        ("raw lines still contain", ["raw", "json"]),
     ] {
         assert_warns(warning, formats, |format| messages(&["check"], FILE, stages, format));
     }
@@ -123,7 +121,7 @@ fn run_warns_about_values_that_are_left_out() {
     for (warning, stages) in [
         ("no event so far has a field", ["set: { env: production }", "set: { who: user }"]),
         ("`rename`: no event so far", ["rename: { deployment: who }", "rename: { user: who }"]),
-        ("leaves `level` unchanged", ["set: { level: user }", "set: { level: WARN }"]),
+        ("does not write `level`", ["set: { level: user }", "set: { level: WARN }"]),
         (
             "leaves out values of `x`",
             [r"parse: { regex: 'took (?P<x:duration>\w+)' }", r"parse: { regex: 'or (?P<x:duration>\w+)' }"],
@@ -147,19 +145,6 @@ fn warnings(line: &str, stages: &str) -> String {
     );
     let run = mcpp(["run", "--once", "p.yaml"]).current_dir(dir.path()).env("API_TOKEN", "hunter2hunter2");
     run.output().assert_code(0).stderr
-}
-
-#[test]
-fn run_warns_about_a_removed_value_that_stays_in_the_message() {
-    let wrapped =
-        r#"{"log":"{\"card\":\"4111\",\"a\":1}\n","stream":"stdout","time":"2026-01-27T10:00:00Z"}"#;
-    for stage in ["drop: card", "keep: a", r#"set: { card: '"*"' }"#] {
-        for line in [r#"{"card":"4111","a":1}"#, "level=info card=4111 a=1", wrapped] {
-            let stages = [stage, &format!(r#"set: {{ message: '"-"' }}, {stage}"#)];
-            assert_warns("leaves `card` in `message`", stages, |stages| warnings(line, stages));
-        }
-        assert!(!warnings(r#"{"msg":"m","card":"4111","a":1}"#, stage).contains("leaves"));
-    }
 }
 
 #[test]

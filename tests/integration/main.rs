@@ -104,6 +104,7 @@ mod promql;
 mod proxy;
 mod pushdown;
 mod query;
+mod removed_fields;
 mod renewal;
 mod replay;
 mod rotation;

@@ -33,7 +33,7 @@ fn column(events: &[Value], key: &str) -> Value {
 }
 
 #[test]
-fn set_replaces_fields_in_order_and_keeps_them_if_the_result_is_missing() {
+fn set_replaces_fields_in_order_and_without_a_result_removes_only_what_it_has_read() {
     let lines = r#"{"msg":"a","http":{"status":503,"ip":"x"},"n":"7"}
 {"msg":"b","n":"many"}"#;
     let stages = "
@@ -48,8 +48,7 @@ fn set_replaces_fields_in_order_and_keeps_them_if_the_result_is_missing() {
     one: 1";
     let first = json!({"level": "ERROR", "message": "a!", "deployment": "app", "env": 6, "n": 7, "one": 1,
         "z": 5, "http": {"status": 503, "ip": "X"}});
-    let second =
-        json!({"level": "INFO", "message": "b!", "deployment": "app", "env": "test", "n": "many", "one": 1});
+    let second = json!({"level": "INFO", "message": "b!", "deployment": "app", "env": "test", "one": 1});
     assert_eq!(shape(lines, stages), [first, second]);
 }
 
@@ -558,13 +557,9 @@ fn unnest_keeps_any_message_and_the_order_of_the_elements() {
 }
 
 #[test]
-fn a_dropped_element_that_stays_in_the_message_is_reported() {
-    let dir = test_dir();
-    write_file(dir.path(), "in.log", "{\"l\":[{\"card\":4111}]}\n");
-    let pipeline = format!(
-        "{SOURCE}\nstages: [ parse: auto, unnest: l as i, drop: i ]\nsinks: {{ out: {{ console: {{}} }} }}"
-    );
-    run(dir.path(), &pipeline).args(["--once"]).output().assert_stderr_contains("leaves `i` in `message`");
+fn a_dropped_element_leaves_the_message() {
+    let events = shape(r#"{"l":[{"card":4111,"a":1}]}"#, "- unnest: l as i\n- drop: i.card");
+    assert_eq!(column(&events, "message"), json!([r#"{"a":1}"#]));
 }
 
 #[test]

@@ -83,9 +83,6 @@ fn mistakes_get_one_warning_without_a_secret() {
         (r#"set: { timestamp: 'time(at, "%d.%m.%Y")' }"#, "`2026/03/10 token=********`"),
         ("parse: { grok: '^%{IP:peer} ' }", "no text so far matches its `grok`"),
         ("parse: { field: email, format: json }, redact: { email: true }", "has the form `xxx@xxxxxxx.xxx`"),
-        ("drop: email", "leaves `email` in `message`, as in record 1 of"),
-        ("set: { email: sha256(email) }", "use `redact: { fields: [email] }`"),
-        ("rename: { status: email }", "leaves `email` in `message`"),
         ("filter: http.status >= 500", "field `http.status`"),
         (r#"filter: items == "a""#, "could never evaluate"),
         ("rename: { at: timestamp }", "no value so far fits `timestamp`"),
@@ -93,8 +90,6 @@ fn mistakes_get_one_warning_without_a_secret() {
         ("parse: { csv: [name, password, role] }", "has the form"),
         ("filter: role == 1", "did you mean `by.*.role`?"),
         ("rename: { items.sku: host }", "cannot read `items.sku`"),
-        ("drop: [user, record.user.other], filter: false", "does not cover `user.age`"),
-        ("rename: { user: name }", "does not cover `user.age`"),
     ] {
         let found = warnings(stages);
         assert!(
@@ -114,9 +109,7 @@ fn steps_that_apply_sometimes_or_rightly_find_nothing_are_quiet() {
         r#"filter: http.status > 499 or labels.team == "a" or level >= ERROR"#,
         "drop: [rare, record.other]",
         "set: { a: other ?? 1, b: a + 1 }",
-        "drop: email, redact: { email: true }",
-        "redact: { fields: [email], with: hash, key: k }, drop: email",
-        r#"set: { copy: email }, drop: email, set: { message: '"-"' }"#,
+        "drop: [email, user]",
     ] {
         assert_eq!(warnings(stages), [""; 0], "{stages}");
     }

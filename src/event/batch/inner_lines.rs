@@ -85,14 +85,30 @@ impl Batch {
         self.swap_inner_lines();
     }
 
+    /// The same for one row and without its logger. `work` runs only if the row has a line inside.
+    pub fn with_inner_line(&mut self, at: usize, work: impl FnOnce(&mut Batch)) {
+        if self.swap_inner_line(at) {
+            work(self);
+            self.swap_inner_line(at);
+        }
+    }
+
+    fn swap_inner_line(&mut self, at: usize) -> bool {
+        let row = &mut self.rows[at];
+        let Some(view) = self.inner_lines.views.get_mut(&row.key) else { return false };
+        if row.flags.has(RowFlags::EMITTED) {
+            return false;
+        }
+        std::mem::replace(view, RowView::of(row)).apply(row);
+        true
+    }
+
     fn swap_inner_lines(&mut self) {
         if self.inner_lines.is_empty() {
             return;
         }
-        for row in self.rows.iter_mut().filter(|row| !row.flags.has(RowFlags::EMITTED)) {
-            if let Some(view) = self.inner_lines.views.get_mut(&row.key) {
-                std::mem::replace(view, RowView::of(row)).apply(row);
-            }
+        for at in 0..self.rows.len() {
+            self.swap_inner_line(at);
         }
 
         let mut loggers = std::mem::take(&mut self.inner_lines.loggers);

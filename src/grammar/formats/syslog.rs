@@ -98,13 +98,13 @@ fn prioritised_header(f: &mut LineScanner) -> bool {
     let Some((priority, at)) = read_priority(f) else { return false };
     let facility = FieldValue::Int((priority / 8).into());
     if let Some(end) = rfc5424(f, at) {
-        f.add_field("syslog.facility", facility);
+        f.add_field(super::FACILITY, facility);
         let start = f.skip(end);
         return f.done("syslog", if f.starts(start, b"\xef\xbb\xbf") { start + 3 } else { start });
     }
 
     let Some(stamp) = timestamp::parse_at(f.line, at) else { return tagged(f, at, false) };
-    f.add_field("syslog.facility", facility);
+    f.add_field(super::FACILITY, facility);
     f.out.time = Some(stamp.time);
     f.at(stamp.end) == Some(b' ') && tagged(f, stamp.end + 1, true)
 }

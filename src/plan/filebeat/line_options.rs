@@ -188,7 +188,8 @@ impl<'a> LineOptions<'a> {
         if self.is_verbatim() {
             // Only the lines of a container engine have its time.
             let (name, mut wrapped) = (nested_name(target, DOCKER_LINE), out.branch());
-            wrapped.push("set", map([(&name, text(without_newline(&reference(&name))))]));
+            let value = reference(&name);
+            wrapped.push("set", map([(&name, text(format!("{} ?? {value}", without_newline(&value))))]));
             out.push_when(Predicate::Expression("exists(engine_time)".into()), wrapped, out.branch());
         }
     }

@@ -262,7 +262,9 @@ fn convert(options: &Setting, out: &mut StageList) -> Option<()> {
         let function = pair.get("type").and_then(|ty| ty.choose(&TYPES)).unwrap_or_default();
         let Some(value) = out.fields.read(from.text(), from) else { continue };
         let mut converted = out.branch();
-        converted.set([(to, format!("{function}({value})"))]);
+        // A value that cannot be converted stays.
+        let fallback = if to == from.text() { format!(" ?? {value}") } else { String::new() };
+        converted.set([(to, format!("{function}({value}){fallback}"))]);
         let is_valid = match pair.get("type").is_some_and(|ty| ty.resolved().eq_ignore_ascii_case("ip")) {
             true => Predicate::Expression(format!(r#"ip_in({value}, ["0.0.0.0/0", "::/0"])"#)),
             false => Predicate::Constant(true),

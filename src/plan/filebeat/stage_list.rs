@@ -26,6 +26,11 @@ impl StageList {
         if matches!(kind, "drop" | "keep" | "rename" | "set") {
             self.make_literal(&mut settings, kind != "set");
         }
+        // Filebeat's processors never change the text that a field came from.
+        if let ("parse", NodeValue::Map(entries)) = (kind, &mut settings.value) {
+            let option = flag(true);
+            entries.push(("keep_text".to_owned(), option.range.clone(), option));
+        }
         self.stages.push(map([(kind, settings)]));
     }
 

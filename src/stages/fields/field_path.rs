@@ -1,7 +1,6 @@
 //! Resolves a name in a stage's settings to the fields of an event, in whichever store they are.
 //!
-//! * A name covers the value at its path and all below it, also through lists.
-//! * If an event has exactly the name, the dotted keys beside it are other fields: `user` then leaves `user.id`.
+//! * A name covers the value at its path and all below it: members, dotted keys, and those of the elements of lists.
 //! * A name covers no built-in field but its own, and `record.NAME` only the record's fields.
 //! * A name in backticks is *literal*: it means the one value that an expression would read.
 //!
@@ -36,7 +35,7 @@ pub struct FieldPath {
 /// What one event has at a path.
 #[derive(Clone, Copy, Debug)]
 pub struct ResolvedPath {
-    /// The path in the record and in the columns, with its reach in this event.
+    /// The path's spelling in the record and in the columns.
     pub path: KeyPath<'static>,
     /// A source or a stage has given the field of this name a value outside the record.
     pub is_assigned: bool,
@@ -67,12 +66,7 @@ impl ResolvedPath {
 
     /// Whether the path covers anything beside the field's assigned value.
     pub fn covers_any(&self) -> bool {
-        self.has_exact || self.has_listed || self.has_dotted && !self.leaves_dotted()
-    }
-
-    /// Whether the path does not cover the dotted keys below it, because the event has exactly its name.
-    pub fn leaves_dotted(&self) -> bool {
-        self.has_dotted && self.path.reach < PathReach::DottedKeys
+        self.has_exact || self.has_listed || self.has_dotted
     }
 
     /// Whether the path's values are all in the elements of lists.
@@ -244,22 +238,12 @@ impl BoundPath {
         found
     }
 
-    /// Looks for the field's assigned value, and decides whether the path covers the dotted keys.
+    /// Looks for the field's assigned value.
     #[inline(always)]
     fn complete(&self, batch: &Batch, row: usize, found: &mut ResolvedPath) {
         let field = self.path.field;
         let has_store = field.known().is_some() || batch.columns().iter().any(|(other, _)| *other == field);
         found.is_assigned = has_store && !matches!(batch.assigned_value(row, field), Value::Missing);
-
-        let is_read_by_parse = || {
-            self.path.field.alias_target().is_some() && batch.has_value(row, self.path.field, self.path.name)
-        };
-        if found.has_dotted
-            && found.path.reach == PathReach::DottedKeys
-            && (found.is_assigned || found.has_exact || is_read_by_parse())
-        {
-            found.path.reach = PathReach::Lists;
-        }
     }
 
     /// Whether the record's key of this name is another field than the built-in one, as `record.level` is beside `level`.
@@ -318,6 +302,18 @@ impl BoundPath {
             Some(pair) => record_fields::remove_pair(batch, row, pair),
             None => self.edit(batch, row, found.path, JsonEdit::Remove),
         }
+    }
+
+    /// The same, but a [namesake](BoundPath::has_namesake) stays.
+    #[inline]
+    pub fn remove_except_namesake(&self, batch: &mut Batch, row: usize, found: &ResolvedPath) {
+        if !self.has_namesake(batch, row, found) {
+            return self.remove(batch, row, found);
+        }
+        record_fields::retain(batch, row, |batch, pair| {
+            let is_covered = found.path.covers(batch.text.plain(batch.pairs[pair].key, &mut Vec::new()));
+            !is_covered || record_fields::has_key(batch, pair, self.path.name)
+        });
     }
 
     /// Writes the values of a path that has no single one: those of lists as a list, and dotted keys as an object.

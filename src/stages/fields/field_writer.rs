@@ -46,13 +46,18 @@ impl FieldWriter {
         let field = path.field;
         // The Beats layout takes `@metadata` only from columns, which log text cannot create.
         let is_column = field.known().is_some() || field.is_label() || path.name.starts_with("@metadata.");
-        let key = (!is_column).then(|| batch.text.push(path.own_name().as_bytes()));
+        let key = (!is_column).then(|| batch.text.push(path.own_name().as_bytes()).computed(true));
 
         let column = if field == Field::LEVEL { Field::LEVEL_TEXT } else { field };
         batch.spread_column(column);
         let is_obsolete = (key.is_some() || column != field) && batch.column(column).is_some();
 
         FieldWriter { field, target: path.bind(batch), key, obsolete: is_obsolete.then_some(column) }
+    }
+
+    /// Declares that the values are parsed from the record's text, and so have places in it.
+    pub fn for_parsed_values(self) -> FieldWriter {
+        FieldWriter { key: self.key.map(|key| key.computed(false)), ..self }
     }
 
     /// Replaces the field's value. One that does not fit changes nothing and is counted as a type miss.

@@ -91,6 +91,12 @@ pub fn visit(
     }
 }
 
+/// Whether a path leads to one of the record's fields that no stage has computed.
+pub fn is_parsed(batch: &Batch, row: usize, path: KeyPath<'_>) -> bool {
+    find_related(batch, row, range(batch, row), path)
+        .is_some_and(|(pair, _)| !batch.pairs[pair].key.is_computed())
+}
+
 /// Edits the members that a path covers inside the row's objects and lists. [`JsonEdit::Remove`] also removes pairs.
 pub fn edit(batch: &mut Batch, row: usize, path: KeyPath<'_>, edit: JsonEdit<'_>) {
     let mut covered = Vec::new();

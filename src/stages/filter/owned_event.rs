@@ -70,15 +70,23 @@ impl OwnedEvent {
     /// Copies a row out of its batch.
     pub fn from_row(batch: &Batch, at: usize) -> OwnedEvent {
         let row = &batch.rows[at];
-        let mut bytes = Vec::new();
+        // Parts of the record stay parts of it, so that later stages find their places.
+        let mut bytes = batch.text.stored(row.raw).to_vec();
+        let mut own_range = |span: Span| {
+            if !row.raw.contains(span) {
+                return copy(batch.text.stored(span), &mut bytes);
+            }
+            let start = (span.start() - row.raw.start()) as u32;
+            (start, start + span.len() as u32)
+        };
         let mut own_cell = |cell: Cell| match cell {
             Cell::Missing => OwnedCell::Missing,
             Cell::Text(span) => {
-                let (start, end) = copy(batch.text.stored(span), &mut bytes);
+                let (start, end) = own_range(span);
                 OwnedCell::Text(start, end, span.is_escaped())
             }
             Cell::Json(span) => {
-                let (start, end) = copy(batch.text.stored(span), &mut bytes);
+                let (start, end) = own_range(span);
                 OwnedCell::Json(start, end, span.is_escaped())
             }
             Cell::Int(n) => OwnedCell::Int(n),

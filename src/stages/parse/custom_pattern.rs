@@ -444,7 +444,10 @@ impl PatternRule {
                     continue;
                 }
                 GroupTarget::Custom(name, reader) if let Some(value) = self.read(text, part, *reader) => {
-                    push_field(batch, name, value);
+                    let key = push_field(batch, name, value);
+                    if !matches!(value, Cell::Text(_)) {
+                        batch.converted.push((key, part));
+                    }
                     continue;
                 }
                 GroupTarget::Level => "level",
@@ -513,9 +516,10 @@ impl PatternRule {
     }
 }
 
-fn push_field(batch: &mut Batch, name: &str, value: Cell) {
+fn push_field(batch: &mut Batch, name: &str, value: Cell) -> Span {
     let key = batch.text.push(name.as_bytes());
     batch.pairs.push(RecordField { key, value });
+    key
 }
 
 /// Extends the message over the lines of its record that the match has not reached, such as a stack trace.

@@ -110,8 +110,8 @@ impl JoinedRows {
         }
         if !listed.is_empty() {
             let list = batch.text.push(&[b"[", &listed.join(&b',')[..], b"]"].concat());
-            fields
-                .push(RecordField { key: batch.text.push(JOINED_ROWS.as_bytes()), value: Cell::Json(list) });
+            let key = batch.text.push(JOINED_ROWS.as_bytes()).computed(true);
+            fields.push(RecordField { key, value: Cell::Json(list) });
         }
         super::unwrap::set_fields(batch, row, &fields);
     }

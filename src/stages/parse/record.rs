@@ -293,7 +293,7 @@ impl RecordParser {
             let key = match self.names.iter().find(|(n, _)| std::ptr::eq(*n, *name)) {
                 Some((_, span)) => *span,
                 None => {
-                    let span = batch.text.push(name.as_bytes());
+                    let span = batch.text.push(name.as_bytes()).computed(*name == formats::FACILITY);
                     self.names.push((name, span));
                     span
                 }

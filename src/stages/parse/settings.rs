@@ -77,6 +77,9 @@ pub struct ParseOptions {
     /// Find the log line inside each record of a shipper or a log service, and parse it too. A map names the fields
     /// `message`, `time`, `level` and `server` instead of finding them by their content. Default: `false`.
     pub unwrap: Option<Toggle<EnvelopeFields>>,
+    /// Leave `message` and `raw` as they are when a later stage removes or replaces a field, as Filebeat does. Default:
+    /// `false`, so that [the text changes too](../concepts/fields.md#the-text-follows-its-fields).
+    pub keep_text: bool,
 }
 
 /// The columns of `csv`, alone or with a separator.

@@ -171,12 +171,14 @@ impl Scan for FieldParse {
 
     fn apply(&self, state: &mut FieldScale, batch: &mut Batch, _now: Nanos) {
         self.steps.observe(batch);
+        batch.keeps_text |= self.parse.keeps_text;
         let fields = match &self.target {
             ParseTarget::Event => &BUILT_IN[..],
             ParseTarget::Record => &[],
             ParseTarget::Object(field) => std::slice::from_ref(field),
         };
-        let writers = fields.iter().map(|field| FieldWriter::new(batch, *field)).collect();
+        let writers =
+            fields.iter().map(|field| FieldWriter::new(batch, *field).for_parsed_values()).collect();
         let mut work = FieldParseBatch {
             stage: self,
             writers,

@@ -11,7 +11,6 @@ use std::ops::Range;
 use aho_corasick::AhoCorasick;
 use ring::hmac;
 
-use crate::event::key_path::KeyPath;
 use crate::event::{Batch, Cell, RecordField, Span, Value};
 use crate::masking::json_layout::{JsonLayout, JsonPlace, JsonScalar, ScalarKind};
 use crate::masking::mask::{self, COPY_MIN, SecretSpan, UnescapedLayers, is_whole_word};
@@ -236,8 +235,7 @@ impl<'a> Rewriter<'a> {
             let path = &bound.path;
             add_scalars(batch.value_named(row, path.field, path.name), &mut found);
 
-            // To mask too much is safer, so a name also covers the dotted keys beside an exact one.
-            let covered = KeyPath { text: bound.resolve(batch, row).path.text, ..path.as_written() };
+            let covered = bound.resolve(batch, row).path;
             bound.visit(batch, row, covered, &mut |covered| add_scalars(covered.value, &mut found));
             path.visit_joined(batch, row, &mut |covered| add_scalars(covered.value, &mut found));
         }

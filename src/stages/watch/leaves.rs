@@ -19,7 +19,7 @@ pub(crate) fn of_record(batch: &Batch, row: usize, visit: LeafVisitor<'_>) {
 }
 
 /// Visits the scalars of one value, whose name is in `name`.
-pub(super) fn of_value(name: &mut Vec<u8>, value: Value<'_>, visit: LeafVisitor<'_>) {
+fn of_value(name: &mut Vec<u8>, value: Value<'_>, visit: LeafVisitor<'_>) {
     if let Some(list) = elements(value) {
         return list.for_each(|element| of_value(name, Value::Json(element), visit));
     }

@@ -1,6 +1,5 @@
 //! Judges what one event says about a step.
 
-use super::leaves;
 use crate::event::field::{FILE, RECORD_PREFIX};
 use crate::event::{Batch, Field, RowFlags, Value};
 use crate::expr::{EvalScratch, Expr, ValueExpr};
@@ -41,10 +40,8 @@ pub(super) enum Probe {
     Reported,
     /// Does a record have its own `id`, which the step does not read?
     OwnId,
-    /// Does an event have fields that the path seems to cover, but does not? Or the other way round?
-    Overlap { path: FieldPath, also_named: Vec<FieldPath> },
-    /// Is a removed value still in the event? Copies in these fields are intended.
-    Leftover { written: Vec<&'static str> },
+    /// Does an event have the name both in its record and from a stage?
+    Namesake { path: FieldPath },
 }
 
 /// What one event says about a step.
@@ -109,8 +106,8 @@ impl Probe {
                 has_result
             }
             Probe::OwnId => return judge_id(batch, row),
-            Probe::Overlap { path, also_named } => return judge_overlap(batch, row, path, also_named),
-            Probe::Comparison { .. } | Probe::Effect { .. } | Probe::Reported | Probe::Leftover { .. } => {
+            Probe::Namesake { path } => return judge_namesake(batch, row, path),
+            Probe::Comparison { .. } | Probe::Effect { .. } | Probe::Reported => {
                 return Observation::Irrelevant;
             }
         };
@@ -142,25 +139,9 @@ fn judge_id(batch: &Batch, row: usize) -> Observation {
     )
 }
 
-fn judge_overlap(batch: &Batch, row: usize, path: &FieldPath, also_named: &[FieldPath]) -> Observation {
+fn judge_namesake(batch: &Batch, row: usize, path: &FieldPath) -> Observation {
     let name = path.name;
-    let bound = path.bind(batch);
-    let found = bound.resolve(batch, row);
-    let mut left = None;
-    if found.leaves_dotted() {
-        bound.visit(batch, row, path.in_record(), &mut |covered| {
-            let other = [path.own_name().as_bytes(), covered.below].concat();
-            if !covered.below.is_empty() && !also_named.iter().any(|named| named.in_record().covers(&other)) {
-                left = Some(leaves::to_shown(&String::from_utf8_lossy(&other)));
-            }
-        });
-    }
-    if let Some(other) = left {
-        return Observation::Fault(format!(
-            "does not cover `{other}` in events that also have `{name}` itself, but does in all others; name it too, or write \"`{name}`\" to leave it always"
-        ));
-    }
-
+    let found = path.bind(batch).resolve(batch, row);
     let is_exported = batch.rows[row].flags.has(RowFlags::EXTRACTED);
     if found.is_assigned && found.has_exact && !path.is_reserved && !is_exported {
         return Observation::Fault(format!(

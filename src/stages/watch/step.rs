@@ -30,11 +30,11 @@ const MAX_EXAMPLE_LEN: usize = 4096;
 
 /// Chooses the events for a question that may stay open forever.
 #[derive(Debug, Default)]
-pub(super) struct EventSample(AtomicU64);
+struct EventSample(AtomicU64);
 
 impl EventSample {
     #[inline]
-    pub(super) fn takes(&self, row: &Row) -> bool {
+    fn takes(&self, row: &Row) -> bool {
         if self.0.load(Ordering::Relaxed) >= FIRST_EVENTS {
             return row.key.seq.is_multiple_of(SAMPLE_INTERVAL);
         }

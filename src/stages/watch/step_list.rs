@@ -3,9 +3,8 @@
 use std::ops::Range;
 
 use super::StepWatch;
-use super::leftovers::LeftoverWatch;
 use super::probe::{NameUse, Need, Probe};
-use super::step::{EventSample, Steps};
+use super::step::Steps;
 use crate::config::Settings;
 
 use crate::event::{Field, FieldType, Schema};
@@ -26,9 +25,6 @@ const ACCESS_FIELDS: [&str; 9] = [
     "http.status",
     "http.version",
 ];
-
-/// Each step that removes values has a list of the fields that stages have written. This bounds their total size.
-const MAX_WRITTEN: usize = 256;
 
 /// Takes the steps of one stage.
 ///
@@ -93,7 +89,7 @@ impl<'a> StepList<'a> {
         let mut steps = Steps::default();
         for (at, path) in paths.iter().enumerate() {
             let range = names.range(self.settings, &[], at);
-            steps.add(self.overlap(*path, paths, range.clone()));
+            steps.add(self.namesake(*path, range.clone()));
             if !self.is_declared(path.field) && !path.field.is_export_key() && !path.is_literal() {
                 steps.add(self.source(*path, range));
             }
@@ -130,18 +126,12 @@ impl<'a> StepList<'a> {
         self.push(range, Probe::Field { path, need: Need::Required, usage: NameUse::Copy })
     }
 
-    /// The stage edits a path, whose meaning depends on the event. `others` are the stage's other names.
-    pub fn overlap(&mut self, path: FieldPath, others: &[FieldPath], range: Range<usize>) -> Steps {
-        let is_below = |other: &FieldPath| {
-            other.name != path.name && path.in_record().covers(other.own_name().as_bytes())
-        };
+    /// The stage edits a path, which may name two fields of an event.
+    pub fn namesake(&mut self, path: FieldPath, range: Range<usize>) -> Steps {
         if path.is_literal() || path.has_wildcards() {
             return Steps::default();
         }
-        self.push(
-            range,
-            Probe::Overlap { path, also_named: others.iter().copied().filter(is_below).collect() },
-        )
+        self.push(range, Probe::Namesake { path })
     }
 
     /// The stage evaluates the condition of the setting at `path`.
@@ -217,30 +207,5 @@ impl<'a> StepList<'a> {
     /// The stage [reports](Steps::report_fault) a mistake that one event shows.
     pub fn fault(&mut self, range: Range<usize>) -> Steps {
         self.push(range, Probe::Reported)
-    }
-
-    /// The stage removes or replaces values. A copy that a stage has made is intended. So is a message that a stage has
-    /// composed, if the user has not named the value.
-    pub fn leftovers(&mut self, range: Range<usize>) -> LeftoverWatch {
-        let is_unnamed = self.stage == "keep";
-        let by_stages = self
-            .input
-            .iter()
-            .filter(|field| matches!(&*field.from, "set" | "unnest"))
-            .map(|field| field.field);
-        let fields = by_stages
-            .chain(self.declared.iter().copied())
-            .filter(|field| is_unnamed || *field != Field::MESSAGE);
-        let written = fields.take(MAX_WRITTEN).map(|field| FieldPath::literal(field).own_name()).collect();
-
-        let number = self.watch.steps.len();
-        let step = self.push(range, Probe::Leftover { written }).0.remove(0);
-        LeftoverWatch {
-            step,
-            number,
-            follows_redact: self.input.redacted,
-            sample: EventSample::default(),
-            whole_lines: EventSample::default(),
-        }
     }
 }

@@ -71,7 +71,7 @@ impl Wording {
                 )
             }
             Probe::Effect { failure, remedy } => format!("{actor}: {failure}{example}; {remedy}"),
-            Probe::Reported | Probe::OwnId | Probe::Overlap { .. } | Probe::Leftover { .. } => return None,
+            Probe::Reported | Probe::OwnId | Probe::Namesake { .. } => return None,
         })
     }
 
