@@ -9,6 +9,7 @@ mod known_formats;
 mod literal_index;
 pub(crate) mod mask;
 mod nearby_words;
+mod pattern_search;
 pub(crate) mod private_keys;
 mod prose;
 pub(crate) mod secret_names;

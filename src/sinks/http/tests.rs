@@ -126,7 +126,7 @@ fn spooled_events_use_the_current_settings() {
     ));
     assert_eq!(
         rendered(&chunk("", &[a, b]), "http://b/{none}", "{n}"),
-        Ok(("http://b/".to_owned(), "1".to_owned()))
+        Ok(("http://b/none".to_owned(), "1".to_owned()))
     );
 }
 

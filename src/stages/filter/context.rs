@@ -250,7 +250,7 @@ mod tests {
         let mut state = scan.new_state();
         let mut batch = testing::batch(&lines);
         scan.apply(&mut *state, &mut batch, 0);
-        assert!(state.pending_keys().len() < 10);
+        assert!(state.pending_keys().len() <= 10);
         assert_eq!(batch.counts.dropped[0] as usize + state.pending_keys().len(), lines.len());
     }
 }

@@ -236,7 +236,9 @@ impl PlaceSearch {
                     let is_copy = before == CONTEXT_LEN.min(start)
                         && after == CONTEXT_LEN.min(layer.len() - range.end)
                         && (before + after > 0 || role == TextRole::Message && value.len() >= CONTEXT_LEN);
-                    if role == TextRole::Raw || is_copy {
+                    // A message of several lines lacks the fields of its first.
+                    let is_joined = role == TextRole::Message && before.max(after) == CONTEXT_LEN;
+                    if role == TextRole::Raw || is_copy || is_joined {
                         found.push(Occurrence {
                             stored: to_stored(&range),
                             agreement: before + after,

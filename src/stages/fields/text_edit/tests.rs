@@ -70,7 +70,7 @@ fn places_last_through_other_stages() {
             &json!("auto"),
             "INFO hi user=ann n=12",
             json!([{ "rename": { "user": "who", "n": "m" } }, { "drop": ["who", "m"] }]),
-            ["hi", "INFO hi"],
+            ["hi n=", "INFO hi n="],
         ),
         (
             &json!("auto"),
@@ -95,6 +95,12 @@ fn places_last_through_other_stages() {
             r#"{"user":{"id":7,"name":"ann"},"a":1}"#,
             json!([{ "keep": "user.id" }]),
             [r#"{"user":{"id":7}}"#; 2],
+        ),
+        (
+            &json!("auto"),
+            "I0310 10:00:00.000000 1 a.go:1] \"paid\" card=<\n\tline1\n\tline2\n >",
+            json!([{ "drop": "card" }]),
+            ["paid\n\t\n\t\n >", "I0310 10:00:00.000000 1 a.go:1] \"paid\" card=<\n\t\n\t\n >"],
         ),
         (&json!("auto"), r#"{"msg":"hi","a":1}"#, json!([{ "drop": "msg" }]), ["", r#"{"a":1}"#]),
         (
