@@ -24,7 +24,8 @@ pub fn may_be_in(text: &[u8]) -> bool {
 
 /// The addresses in a text without escapes. The IPv4 address at the end of an IPv6 address is listed too.
 pub fn find(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
-    let ipv4 = runs(text, is_ipv4_byte).filter(move |run| is_ipv4_at(text, run));
+    let numbers = runs(text, is_ipv4_byte).flat_map(move |run| numbers_in(text, run));
+    let ipv4 = numbers.filter(move |run| is_ipv4_at(text, run));
     ipv4.chain(runs(text, is_ipv6_byte).filter_map(move |run| ipv6_in(text, run)))
 }
 
@@ -49,6 +50,19 @@ fn runs(text: &[u8], is_member: impl Fn(u8) -> bool) -> impl Iterator<Item = Ran
         at = start + text[start..].iter().take_while(|byte| is_member(**byte)).count();
         let dots = text[start..at].iter().rev().take_while(|byte| **byte == b'.').count();
         Some(start..at - dots)
+    })
+}
+
+/// The parts of a run between `..`, each without a port that follows a dot, as tcpdump and netstat write it.
+fn numbers_in(text: &[u8], run: Range<usize>) -> impl Iterator<Item = Range<usize>> {
+    let mut at = run.start;
+    std::iter::from_fn(move || {
+        let start = at + text[at..run.end].iter().position(u8::is_ascii_digit)?;
+        at = memchr::memmem::find(&text[start..run.end], b"..").map_or(run.end, |len| start + len);
+
+        let last_dot = memchr::memchr_iter(b'.', &text[start..at]).nth(3).map(|dot| start + dot);
+        let has_port = |dot: &usize| at - dot > 2 && !text[dot + 1..at].contains(&b'.');
+        Some(start..last_dot.filter(has_port).unwrap_or(at))
     })
 }
 
@@ -77,11 +91,9 @@ fn is_version(before: &[u8], number: &[u8], after: &[u8]) -> bool {
         let letters = path.iter().rev().take_while(|byte| byte.is_ascii_alphabetic()).count();
         let (start, name) = path.split_at(path.len() - letters);
         let is_first_part = matches!(start.last(), None | Some(b' ' | b'"' | b'\'' | b'(' | b'='));
-        return match name {
-            [b'A'..=b'Z', b'a'..=b'z', ..] => is_first_part,
-            [b'A'..=b'Z', ..] => is_first_part && number.ends_with(b".0.0"),
-            _ => false,
-        };
+        return is_first_part
+            && name.first().is_some_and(u8::is_ascii_uppercase)
+            && number.ends_with(b".0.0");
     }
 
     let gap = before.iter().rev().take_while(|byte| b" :=\"'\\".contains(byte)).count();

@@ -83,7 +83,10 @@ pub struct AddressKinds {
 impl AddressKinds {
     /// Compiles the rules.
     pub fn new(email: bool, ip: bool) -> AddressKinds {
-        const EMAIL: &str = r"(?-u)[A-Za-z0-9._%+-]+@(?:[A-Za-z0-9-]+\.)+[A-Za-z]{2,}";
+        const EMAIL: &str = concat!(
+            r"(?:(?:[A-Za-z]+[._])?[DOdo]')?[A-Za-z0-9\u{c0}-\u{24f}._%+-]+",
+            r"@(?:[A-Za-z0-9\u{c0}-\u{24f}-]+\.)+[A-Za-z]{2,}"
+        );
         AddressKinds {
             email: email.then(|| Regex::new(EMAIL).expect("the rule is a regular expression")),
             ip,

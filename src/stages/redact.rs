@@ -610,7 +610,8 @@ impl Redactor<'_> {
                 self.overwrite(batch, span);
             }
             Cell::Json(span) if self.rules.has_patterns() && is_number(batch.text.stored(span)) => {
-                if self.is_matched_number(String::from_utf8_lossy(batch.text.stored(span))) {
+                let number = String::from_utf8_lossy(batch.text.stored(span));
+                if self.is_matched_number(number) {
                     return self.redact_value(batch, raw, cell, true);
                 }
             }

@@ -167,12 +167,21 @@ fn ip_addresses_are_masked_in_every_setting() {
             "connect «10.0.0.7»:8080 and [«2001:db8::1»]:443 and «fe80::1»%eth0",
             "client «::1» or «::ffff:10.0.0.7» or «0:0:0:0:0:0:0:1»:54321",
             "curl -v «10.0.0.9»",
+            "IP «10.9.8.7».51234 > «10.1.1.1».443, trying «10.9.8.7»...«10.9.8.9», peer Redis/«10.9.8.7»",
             "GET http://«192.168.1.1»/a via db/«10.1.2.3»:5432 HIER_DIRECT/«10.9.8.7»",
             r#"{"msg":"in","hops":["«10.0.0.1»",{"by":"«2001:DB8::FF»"}]}"#,
         ]
         .map(str::to_owned),
     );
     assert_masks(json!({ "ip": true }), &Vec::from_iter(lines.iter().map(String::as_str)));
+}
+
+#[test]
+fn an_email_address_may_have_accents() {
+    assert_masks(
+        json!({ "email": true }),
+        &["to «josé@example.com», «ann@münchen.de», «o'neil@x.org» and b'«a@x.org»'"],
+    );
 }
 
 #[test]

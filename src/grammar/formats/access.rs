@@ -31,9 +31,17 @@ pub(super) fn line(f: &mut LineScanner) -> bool {
         return false;
     }
     let words = f.line[..open].iter().filter(|c| **c == b' ').count();
-    let client_at = if words == 4 { first + 1 } else { 0 };
+    // A fourth word is a virtual host before the client, or a part of the user's name.
+    let has_long_user = words > 3
+        && f.starts(first, b" - ")
+        && is_address(&f.line[..first])
+        && !f.line[first + 2..open].windows(3).any(|bytes| bytes == b" - ");
+    let client_at = if words == 4 && !has_long_user { first + 1 } else { 0 };
     let client_end = word_end(f.line, client_at);
-    if !(3..=4).contains(&words) || client_end >= open || !is_host(&f.line[client_at..client_end]) {
+    if !(3..=4).contains(&words) && !has_long_user
+        || client_end >= open
+        || !is_host(&f.line[client_at..client_end])
+    {
         return false;
     }
     let Some(stamp) = timestamp::parse_at(f.line, open + 1) else { return false };
