@@ -204,6 +204,8 @@ pub struct Batch {
     pub inner_lines: InnerLines,
     /// Whether the stages that remove or replace fields leave `message` and `raw` as they are.
     pub keeps_text: bool,
+    /// The fields whose text a `parse` has read.
+    pub parsed_fields: Vec<Field>,
     /// The text of each value that a pattern has converted, after the field's key; in the order of the keys.
     pub converted: Vec<(Span, Span)>,
     columns: Vec<(Field, Column)>,
@@ -242,6 +244,7 @@ impl Batch {
             counts: BatchCounts::default(),
             inner_lines: InnerLines::default(),
             keeps_text: false,
+            parsed_fields: Vec::new(),
             converted: Vec::new(),
             columns: Vec::new(),
             column_index: [0; KNOWN.len()],
@@ -266,6 +269,7 @@ impl Batch {
         (self.previous_time, self.watermark, self.unconfirmed_times) = (NO_TIME, NO_TIME, [Nanos::MAX; 3]);
         self.unicode_escapes = true;
         self.keeps_text = false;
+        self.parsed_fields.clear();
         self.date_orders = DateOrders::ANY;
         self.level_scales = LevelScales::default();
         self.hits.clear();

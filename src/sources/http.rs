@@ -40,7 +40,7 @@ pub const KIND: SourceKind = SourceKind {
 };
 
 /// Receives events over HTTP: `POST` (or `PUT`) one event per line (NDJSON or text) or a JSON array of objects,
-/// optionally compressed with gzip or zstd. The response is 200 once every event is delivered or spooled, so a client
+/// optionally compressed with gzip or zstd. A body of the type `text/plain` is always lines. The response is 200 once every event is delivered or spooled, so a client
 /// that retries until it gets 200 loses nothing. With an `Idempotency-Key` header, a retried request gets the same
 /// event ids, derived from the key, the body and the position in it; otherwise ids are random. A `file` sink still writes
 /// the duplicates.

@@ -8,7 +8,7 @@ use crate::event::{Batch, Cell, Field, FieldDemand, NO_TIME, RowFlags, Schema, S
 use crate::expr::field_refs::{self, FieldNames};
 use crate::stages::fields::field_path::{BoundPath, FieldPath};
 use crate::stages::fields::labels;
-use crate::stages::fields::text_edit::{NewMessage, TextEditor, is_message_key};
+use crate::stages::fields::text_edit::{NewMessage, TextEditor, field_of_key};
 use crate::stages::watch::{StepList, Steps};
 
 use super::{Map, Stage, StageKind};
@@ -104,18 +104,21 @@ fn remove_covered(batch: &mut Batch, row: usize, bound: &BoundPath, editor: &mut
 
     let found = bound.resolve(batch, row);
     // `parse` may have made a key such as `msg` or `target` a built-in field.
-    let read_as = if found.has_exact { None } else { path.field.alias_target() };
-    if path.field == Field::MESSAGE
-        || read_as == Some(Field::MESSAGE) && is_message_key(batch, row, path.own_name())
-    {
+    let alias_of = path.field.alias_target();
+    let read_as = match path.field {
+        Field::MESSAGE | Field::LOGGER => Some(path.field),
+        _ if found.covers_any() && alias_of.is_none() || found.has_exact => None,
+        _ => field_of_key(batch, row, path.own_name(), alias_of),
+    };
+    if read_as == Some(Field::MESSAGE) {
         batch.rows[row].message = Span::EMPTY;
-    } else if read_as == Some(Field::MESSAGE) {
+    } else if read_as == Some(Field::LOGGER) {
+        editor.note_logger(batch, row, Cell::Missing);
+        if path.field != Field::LOGGER {
+            batch.set(row, Field::LOGGER, Cell::Missing);
+        }
+    } else if alias_of == Some(Field::MESSAGE) && !found.has_exact {
         editor.note_inner_message(batch, row, path.own_name());
-    } else if path.field == Field::LOGGER {
-        editor.note_logger(batch, row, Cell::Missing);
-    } else if read_as == Some(Field::LOGGER) && batch.has_raw_key(&batch.rows[row], path.own_name()) {
-        editor.note_logger(batch, row, Cell::Missing);
-        batch.set(row, Field::LOGGER, Cell::Missing);
     }
 
     if found.covers_any() {

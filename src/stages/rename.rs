@@ -11,12 +11,12 @@ use crate::event::key_path::{KeyPath, PathReach};
 use crate::event::{Batch, Cell, Field, FieldType, Presence, RecordField, Schema, Span, Value};
 use crate::expr::field_refs;
 use crate::expr::json_edit::JsonEdit;
-use crate::stages::fields::field_path::{BoundPath, FieldPath, ResolvedPath, store};
+use crate::stages::fields::field_path::{BoundPath, FieldPath, ResolvedPath, store, store_member};
 use crate::stages::fields::field_writer::{FieldWriter, as_level, as_time, read_only_reason};
 use crate::stages::fields::record_fields;
 use crate::stages::fields::text_edit::{NewMessage, TextEditor};
 use crate::stages::watch::{StepList, Steps};
-use crate::text::ndjson::RESERVED;
+use crate::text::ndjson::{self, RESERVED};
 
 use super::drop::{clear, protection_reason};
 use super::{Map, Stage, StageKind};
@@ -281,6 +281,7 @@ struct TakenValues {
     values: Vec<MovedValue>,
     /// The paths that the current row must still lose, each with the index of its rename.
     old_paths: Vec<(usize, ResolvedPath)>,
+    editor: TextEditor,
     buffer: Vec<u8>,
 }
 
@@ -298,7 +299,15 @@ impl TakenValues {
         }
 
         for (at, found) in self.old_paths.drain(..) {
+            // The values of a list's elements become a new list, which has no place. So they leave the text now.
+            let is_gathered = found.is_only_listed();
+            if is_gathered {
+                self.editor.begin(batch, row);
+            }
             moves[at].remove_source(batch, row, &found);
+            if is_gathered {
+                self.editor.finish(batch, row, NewMessage::Moved);
+            }
         }
     }
 
@@ -317,8 +326,15 @@ impl TakenValues {
         let has_single = single != Value::Missing || found.has_exact;
         if has_single {
             // The text around a parsed value shows its place.
+            let is_member_number =
+                matches!(single, Value::Int(_) | Value::Float(_)) && found.path.text.contains(&b'.');
             let value = match batch.cell_of(single).filter(|_| moved.is_parsed) {
                 Some(cell) => cell,
+                None if moved.is_parsed && is_member_number => {
+                    ndjson::value(single, &mut self.buffer);
+                    let key = one.rename.from.own_name().rsplit('.').next().unwrap_or_default();
+                    store_member(batch, key.as_bytes(), &self.buffer).value
+                }
                 None => {
                     let cell = single.to_cell(&mut self.buffer);
                     store(batch, cell, &self.buffer)
@@ -340,7 +356,11 @@ impl TakenValues {
                 batch.counts.type_misses += 1;
                 return false;
             };
-            self.values.push(MovedValue { value: list.to_cell(&mut batch.text.side), ..moved });
+            self.values.push(MovedValue {
+                value: list.to_cell(&mut batch.text.side),
+                is_parsed: false,
+                ..moved
+            });
             return true;
         }
 

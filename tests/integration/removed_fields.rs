@@ -69,6 +69,7 @@ fn text_layouts() -> Vec<Layout> {
             "user_agent",
             Word,
         ),
+        layout("host$ - - [10/Mar/2026:10:00:00 +0000] \"GET /other HTTP/1.1\" 200 5", "client.ip", Word),
         layout("2026-03-10 10:00:00,000 - shop$ - INFO - other", "logger", Word),
         layout("{\"level\":\"info\",\"msg\":\"paid $\",\"b\":\"other\"}", "msg", Word),
         with(json!({ "pattern": "<b> paid with <card> today" }), "other paid with $ today", Word),

@@ -49,6 +49,11 @@ impl InnerLines {
         self.views.entry(line.key).or_insert(RowView::of(line));
     }
 
+    /// The text of the line inside a row.
+    pub fn raw_of(&self, row: &Row) -> Option<Span> {
+        self.views.get(&row.key).map(|view| view.raw)
+    }
+
     /// Whether no row has a line inside.
     pub fn is_empty(&self) -> bool {
         self.views.is_empty()

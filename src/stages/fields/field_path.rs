@@ -10,7 +10,7 @@ use super::record_fields;
 use crate::event::envelope::JOINED_ROWS;
 use crate::event::field::RECORD_PREFIX;
 use crate::event::key_path::{KeyPath, PathMatch, PathReach};
-use crate::event::{Batch, Cell, Field, Value, json};
+use crate::event::{Batch, Cell, Field, RecordField, Value, json};
 use crate::expr::field_refs::without_backticks;
 use crate::expr::json_builder::JsonBuilder;
 use crate::expr::json_edit::{self, CoveredValue, JsonEdit, Visitor, json_of};
@@ -355,6 +355,15 @@ pub fn edit_column(batch: &mut Batch, row: usize, field: Field, path: KeyPath<'_
 
     batch.spread_column(field);
     batch.set(row, field, cell);
+}
+
+/// Stores JSON after a key, as a record has it, and returns both. The key shows where the text has the value.
+pub fn store_member(batch: &mut Batch, escaped_key: &[u8], json: &[u8]) -> RecordField {
+    let member = batch.text.push(&[b"\"", escaped_key, b"\":", json].concat());
+    RecordField {
+        key: member.slice(1, 1 + escaped_key.len()).escaped(true),
+        value: Cell::Json(member.slice(member.len() - json.len(), member.len())),
+    }
 }
 
 /// Moves a cell's text from `buffer`, in which [`Value::to_cell`] has put it, into the batch. A value that borrows from the

@@ -2,7 +2,7 @@
 //!
 //! * A stage brackets its work on an event with [`TextEditor::begin`] and [`TextEditor::finish`]. The editor compares the
 //!   record's fields, and changes the [places](place_search) of those that are gone or have another value.
-//! * The texts are `raw`, `message`, and the fields that hold the line, as a shipper's do.
+//! * The texts are `raw`, `message`, and the fields that hold the line or that `parse` has read. Other fields stay as they are.
 //! * Spans inside a changed text move to its copy, so the remaining fields keep their places.
 //! * What a stage has [computed](Span::is_computed) has no place, and is no text of the record.
 //!
@@ -14,6 +14,7 @@ mod splice;
 #[cfg(test)]
 mod tests;
 
+use super::field_path::store_member;
 use super::record_fields;
 use crate::event::{Batch, Cell, Field, RecordField, RowFlags, Span, Value, json};
 use field_change::{Evidence, FieldChange, has_envelope};
@@ -71,7 +72,7 @@ impl TextEditor {
     /// Notes that the stage removes a key, which may be the message of the line inside a shipper's record.
     pub fn note_inner_message(&mut self, batch: &mut Batch, row: usize, name: &str) {
         batch.with_inner_line(row, |batch| {
-            if is_message_key(batch, row, name) {
+            if field_of_key(batch, row, name, Some(Field::MESSAGE)) == Some(Field::MESSAGE) {
                 let old = Cell::Text(batch.rows[row].message);
                 self.changes.push(FieldChange::new(
                     batch,
@@ -95,6 +96,9 @@ impl TextEditor {
             return;
         }
 
+        let record = batch.rows[row];
+        self.search.line =
+            batch.inner_lines.raw_of(&record).or(batch.inner_lines.is_empty().then_some(record.raw));
         self.edit_texts(batch, row);
         // A later `extract` reads the line inside a shipper's record.
         batch.with_inner_line(row, |batch| {
@@ -136,6 +140,9 @@ impl TextEditor {
                 change.equal_numbers = (count(&self.pairs[..at]), count(&self.pairs));
             }
             self.changes.push(change);
+            if stays {
+                keep_key_with_value(batch, row, rest.start - 1);
+            }
         }
 
         if is_written_in_text {
@@ -182,7 +189,7 @@ impl TextEditor {
         }
 
         if self.changes.iter().any(|change| change.is_in_parts(batch)) {
-            let parts = Vec::from_iter(self.changes.iter().flat_map(|change| change.to_parts(batch)));
+            let parts = Vec::from_iter(self.changes.iter().flat_map(|change| change.split(batch, row)));
             let whole = std::mem::replace(&mut self.changes, parts);
             self.edit_texts(batch, row);
             self.changes = whole;
@@ -231,21 +238,47 @@ impl TextEditor {
     }
 }
 
-/// Whether `parse` has taken the message from the key of this name.
-pub fn is_message_key(batch: &Batch, row: usize, name: &str) -> bool {
+/// The built-in field that `parse` has read from the key of this name, if it is the message or the logger.
+pub fn field_of_key(batch: &Batch, row: usize, name: &str, alias_of: Option<Field>) -> Option<Field> {
     let record = &batch.rows[row];
-    if !batch.has_raw_key(record, name.rsplit('.').next().unwrap_or(name)) || record.message.is_computed() {
-        return false;
+    let key = name.strip_prefix("fields.").unwrap_or(name);
+    let written_name = |value: Span| field_change::written_name(&batch.text, value);
+    let is_key = |written: Span| batch.text.view().equals(written, key.as_bytes());
+
+    // The key before a whole line is that of its framing.
+    let of_message = if record.message.contains(record.raw) { None } else { written_name(record.message) };
+    if of_message.is_some_and(is_key) {
+        return Some(Field::MESSAGE);
     }
-    if let Some(written) = field_change::written_name(&batch.text, record.message) {
-        return batch.text.view().equals(written, name.strip_prefix("fields.").unwrap_or(name).as_bytes());
+    if let Some(Cell::Text(logger)) = batch.cell_of(batch.assigned_value(row, Field::LOGGER))
+        && written_name(logger).is_some_and(is_key)
+    {
+        return Some(Field::LOGGER);
     }
 
-    // A message that is a copy, such as one with joined lines, does not show its key.
-    let mut scratch = Vec::new();
-    let raw = batch.text.plain(record.raw, &mut scratch);
-    let has_key = !raw.starts_with(b"{") || json::get_path(raw, name.as_bytes()) != Value::Missing;
-    has_key && !record.raw.contains(record.message)
+    // A value that is a copy, such as a message with joined lines, does not show its key.
+    let has_key = || batch.has_raw_key(record, key);
+    match alias_of? {
+        Field::LOGGER if has_key() => Some(Field::LOGGER),
+        Field::MESSAGE if of_message.is_none() && has_key() => {
+            let mut scratch = Vec::new();
+            let raw = batch.text.plain(record.raw, &mut scratch);
+            let is_member = !raw.starts_with(b"{") || json::get_path(raw, name.as_bytes()) != Value::Missing;
+            let is_copy = !record.raw.contains(record.message) && !record.message.is_computed();
+            (is_member && is_copy).then_some(Field::MESSAGE)
+        }
+        _ => None,
+    }
+}
+
+/// Gives an edited object a key that stands before its new text, if the old key is in no text that is edited.
+fn keep_key_with_value(batch: &mut Batch, row: usize, at: usize) {
+    let record = batch.rows[row];
+    let RecordField { key, value: Cell::Json(value) } = batch.pairs[at] else { return };
+    if key.is_escaped() && !record.raw.contains(key) && !record.message.contains(key) {
+        let [key, json] = [key, value].map(|span| batch.text.stored(span).to_vec());
+        batch.pairs[at] = store_member(batch, &key, &json);
+    }
 }
 
 /// A field inside a removed one keeps its old text.

@@ -172,6 +172,7 @@ impl Scan for FieldParse {
     fn apply(&self, state: &mut FieldScale, batch: &mut Batch, _now: Nanos) {
         self.steps.observe(batch);
         batch.keeps_text |= self.parse.keeps_text;
+        batch.parsed_fields.push(self.field);
         let fields = match &self.target {
             ParseTarget::Event => &BUILT_IN[..],
             ParseTarget::Record => &[],

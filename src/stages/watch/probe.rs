@@ -5,6 +5,7 @@ use crate::event::{Batch, Field, RowFlags, Value};
 use crate::expr::{EvalScratch, Expr, ValueExpr};
 use crate::stages::fields::field_path::FieldPath;
 use crate::stages::fields::labels;
+use crate::stages::fields::text_edit::field_of_key;
 
 /// Whether events are expected to have a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,6 +22,8 @@ pub(super) enum NameUse {
     Value,
     /// It takes all that the path covers.
     Path,
+    /// The same, and the message or the logger if `parse` has read it from that key.
+    Removal,
     /// The same for the whole expression of `set`, which may be text that lacks its quotes.
     Copy,
 }
@@ -125,6 +128,7 @@ fn has_field(batch: &Batch, row: usize, path: &FieldPath, usage: NameUse) -> boo
 
     let own_labels = &batch.origin(&batch.rows[row]).origin.labels;
     path.bind(batch).resolve(batch, row).covers_any()
+        || usage == NameUse::Removal && field_of_key(batch, row, path.own_name(), None).is_some()
         || labels::path_of(path)
             .is_some_and(|path| own_labels.iter().any(|(label, _)| path.covers(label.as_bytes())))
 }

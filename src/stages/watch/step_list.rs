@@ -100,7 +100,8 @@ impl<'a> StepList<'a> {
     /// The stage needs values that a path covers. `record.` declares a field that only some logs have.
     pub fn source(&mut self, path: FieldPath, range: Range<usize>) -> Steps {
         let need = if path.is_of_record() { Need::Optional } else { Need::Required };
-        self.push(range, Probe::Field { path, need, usage: NameUse::Path })
+        let usage = if self.stage == "drop" { NameUse::Removal } else { NameUse::Path };
+        self.push(range, Probe::Field { path, need, usage })
     }
 
     /// The same for a stage that can take only one value.

@@ -3,13 +3,17 @@
 use std::collections::HashSet;
 use std::ops::Range;
 
-use memchr::memrchr;
+use memchr::{memmem, memrchr_iter};
 
 use crate::event::{Batch, Cell, RecordField, RowFlags, Span, Text, Value, json};
 use crate::expr::elements;
+use crate::text::template::write_value;
 
 /// A longer key is not looked for.
 const MAX_NAME_LEN: usize = 256;
+
+/// A larger object is not made of a pattern's groups, so its members have names in the text.
+const MAX_UNNAMED_PARTS: usize = 256;
 
 /// The bytes on each side of a value that identify its place.
 pub(super) const CONTEXT_LEN: usize = 8;
@@ -27,6 +31,27 @@ pub(super) enum Evidence {
     Message,
 }
 
+/// How a field's own text names it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Naming {
+    /// `"name":`
+    Member,
+    /// `name=`, after this byte.
+    Pair {
+        after: u8,
+    },
+    Unknown,
+}
+
+impl Naming {
+    fn of(text: &Text, name: Span) -> Naming {
+        match text.view().onwards(name).get(name.len()) {
+            Some(b'"' | b'\'' | b'\\') => Naming::Member,
+            _ => Naming::Pair { after: text.stored(text.before(name, 1)).first().copied().unwrap_or(b' ') },
+        }
+    }
+}
+
 /// What the search has found of a change.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Findings {
@@ -34,6 +59,8 @@ pub(super) struct Findings {
     pub is_in_message: bool,
     /// `raw` has its name with another value.
     pub has_name_in_raw: bool,
+    /// That other value is taken for it.
+    pub is_guessed: bool,
 }
 
 /// The bytes around a value.
@@ -72,8 +99,9 @@ pub(super) struct FieldChange {
     /// [`Cell::Missing`] for a removal.
     pub new: Cell,
     pub evidence: Evidence,
+    pub naming: Naming,
     /// Whether the record's own text must have it, and not only an envelope.
-    is_of_line: bool,
+    pub is_of_line: bool,
     /// The bytes around its place in `raw`, if they are known and are not those around `source`.
     pub context: Option<Context>,
     /// For a number without a name: how many equal ones precede it in the record, and how many the record has.
@@ -98,6 +126,7 @@ impl FieldChange {
             source,
             new,
             evidence: if is_named && evidence != Evidence::Message { Evidence::Name } else { evidence },
+            naming: if is_named { Naming::of(&batch.text, written.unwrap_or(key)) } else { Naming::Unknown },
             is_of_line: evidence != Evidence::Context,
             context: None,
             equal_numbers: (0, 1),
@@ -108,7 +137,8 @@ impl FieldChange {
 
     /// The change of one of a record's own fields.
     pub fn of_pair(batch: &mut Batch, row: usize, pair: RecordField, new: Cell) -> FieldChange {
-        let value = batch.converted_text(pair.key).map_or(pair.value, Cell::Text);
+        let converted = batch.converted_text(pair.key).map(Cell::Text);
+        let value = converted.or_else(|| written_object(&batch.text, pair)).unwrap_or(pair.value);
         let is_beside_line = has_envelope(batch, row);
 
         let mut change = FieldChange::new(batch, pair.key, value, new, Evidence::Position);
@@ -124,6 +154,11 @@ impl FieldChange {
         change
     }
 
+    /// Whether the old value is an object or a list.
+    pub fn is_of_object(&self, batch: &Batch) -> bool {
+        matches!(batch.cell_value(self.old), Value::Json([b'{' | b'[', ..]))
+    }
+
     /// Whether this is the change of a field, or of its copy under another name.
     pub fn is_of(&self, pair: RecordField) -> bool {
         pair.value == self.pair.value && (self.source.is_some() || pair.key == self.pair.key)
@@ -131,7 +166,7 @@ impl FieldChange {
 
     /// Whether `raw` has the value in a spelling that the search does not know.
     pub fn is_hidden_in_raw(&self) -> bool {
-        let Findings { is_in_raw, is_in_message, has_name_in_raw } = self.findings;
+        let Findings { is_in_raw, is_in_message, has_name_in_raw, .. } = self.findings;
         let is_expected = match self.evidence {
             Evidence::Message => self.source.is_some_and(|message| !message.is_empty()),
             Evidence::Name => self.is_of_line && (is_in_message || has_name_in_raw),
@@ -149,17 +184,12 @@ impl FieldChange {
             Evidence::Name => self.is_hidden_in_raw(),
             Evidence::Context | Evidence::Message => false,
         };
-        is_missed
-            && !self.findings.is_in_message
-            && match batch.cell_value(self.old) {
-                Value::Json(json) => matches!(json, [b'{' | b'[', ..]),
-                Value::Text(text) => text.contains(&b'\n'),
-                _ => false,
-            }
+        let has_lines = matches!(batch.cell_value(self.old), Value::Text(text) if text.contains(&b'\n'));
+        is_missed && !self.findings.is_in_message && (has_lines || self.is_of_object(batch))
     }
 
     /// The changes of those parts.
-    pub fn to_parts(&self, batch: &mut Batch) -> Vec<FieldChange> {
+    pub fn split(&self, batch: &mut Batch, row: usize) -> Vec<FieldChange> {
         if !self.is_in_parts(batch) {
             return Vec::new();
         }
@@ -172,9 +202,11 @@ impl FieldChange {
         };
         let old_texts = HashSet::<_>::from_iter(old.iter().map(text_of));
         let new_texts = HashSet::<_>::from_iter(new.iter().map(text_of));
-        let gone = Vec::from_iter(old.iter().filter(|leaf| !new_texts.contains(&text_of(leaf))));
+        let mut seen = new_texts;
+        let gone = Vec::from_iter(old.iter().filter(|leaf| seen.insert(text_of(leaf))));
         let added = new.iter().find(|leaf| !old_texts.contains(&text_of(leaf)));
 
+        let is_built = self.evidence == Evidence::Position && gone.len() <= MAX_UNNAMED_PARTS;
         let mut changes = Vec::with_capacity(gone.len());
         for leaf in gone {
             let has_key = |new: &&RecordField| {
@@ -182,11 +214,38 @@ impl FieldChange {
             };
             let successor = added.filter(has_key);
             let new = successor.map_or(Cell::Missing, |new| new.value);
-            let change = FieldChange::new(batch, leaf.key, leaf.value, new, Evidence::Position);
-            changes.push(FieldChange { evidence: Evidence::Position, ..change });
+            let mut change = FieldChange::new(batch, leaf.key, leaf.value, new, Evidence::Position);
+            change.is_of_line = self.is_of_line;
+            if is_built && is_in_parsed_field(batch, row, change.old) {
+                (change.evidence, change.naming) = (Evidence::Position, Naming::Unknown);
+            } else if self.is_of_object(batch) {
+                change.evidence = Evidence::Name;
+            }
+            changes.push(change);
         }
         changes
     }
+}
+
+/// The object or list after a field's key, which is what the text has after a `rename` inside it.
+fn written_object(text: &Text, pair: RecordField) -> Option<Cell> {
+    let Cell::Json(value) = pair.value else { return None };
+    let rest = text.view().onwards(pair.key)[pair.key.len()..].strip_prefix(b"\":")?.trim_ascii_start();
+    if !matches!(rest, [b'{' | b'[', ..]) || rest.as_ptr() == text.stored(value).as_ptr() {
+        return None;
+    }
+    let (end, _) = json::value(rest, 0, json::MAX_DEPTH)?;
+    text.span_of(&rest[..end]).map(Cell::Json)
+}
+
+/// Whether a field that `parse` has read still has a value.
+fn is_in_parsed_field(batch: &Batch, row: usize, value: Cell) -> bool {
+    let (Cell::Text(value) | Cell::Json(value)) = value else { return false };
+    batch.parsed_fields.iter().any(|field| {
+        let mut text = Vec::new();
+        write_value(batch.value(row, *field), &mut text);
+        memmem::find(&text, batch.text.stored(value)).is_some()
+    })
 }
 
 /// Whether a source has given an event fields beside its line.
@@ -212,6 +271,7 @@ fn leaves(batch: &Batch, value: Cell) -> Vec<RecordField> {
             [b'"', .., _] => {
                 all.push(RecordField { key, value: Cell::Text(span.slice(1, span.len() - 1).escaped(true)) })
             }
+            b"null" => {}
             _ => all.push(RecordField { key, value: Cell::Json(span) }),
         }
     }
@@ -235,7 +295,9 @@ pub(super) fn name_before(text: &[u8], separator: usize) -> Option<Range<usize>>
     let from = separator.saturating_sub(MAX_NAME_LEN);
     let before = text[from..separator].trim_ascii_end();
     if let [name @ .., quote @ (b'"' | b'\'')] = before {
-        return Some(from + memrchr(*quote, name)?..from + before.len());
+        // Both quotes are escaped, or neither.
+        let is_opening = |at: &usize| name[..*at].ends_with(b"\\") == name.ends_with(b"\\");
+        return Some(from + memrchr_iter(*quote, name).find(is_opening)?..from + before.len());
     }
 
     // Prose has words before colons.
@@ -249,6 +311,12 @@ pub(super) fn written_name(text: &Text, value: Span) -> Option<Span> {
     let before = text.before(value, MAX_NAME_LEN);
     let bytes = text.stored(before);
     let unquoted = bytes.strip_suffix(b"\"").map_or(bytes, |rest| rest.strip_suffix(b"\\").unwrap_or(rest));
+    // The first word of a line is not the value of the shipper's key before it.
+    let after = &text.view().onwards(value)[value.len()..];
+    if unquoted.len() < bytes.len() && !matches!(after, [b'"', ..] | [b'\\', b'"', ..]) {
+        return None;
+    }
+
     let separator = unquoted.iter().rposition(|byte| *byte != b' ')?;
     if !matches!(bytes[separator], b'=' | b':') {
         return None;

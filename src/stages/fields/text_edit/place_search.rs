@@ -2,21 +2,25 @@
 //!
 //! A place is, in this order:
 //!
-//! 1. the value after its name, as in `user=ann` or `"user":"ann"`, unless it is a member of another field;
+//! 1. the value after its name, as in `user=ann` or `"user":"ann"`;
 //! 2. the bytes that it was parsed from;
 //! 3. for a value without a name, such as an access log's address, the occurrence whose surroundings agree best. If none
 //!    stands out, all are places: to remove too much is the smaller mistake.
+//!
+//! What only looks like a place inside another field is none, as `order.id` beside `id`, or `?page=1` in a URL.
 
 use std::ops::Range;
 
 use memchr::{memchr2_iter, memmem};
 
-use super::field_change::{CONTEXT_LEN, Context, Evidence, FieldChange, Findings, name_before};
+use super::field_change::{CONTEXT_LEN, Context, Evidence, FieldChange, Findings, Naming, name_before};
 use super::splice::{Place, PlaceForm, SplicedText};
-use crate::event::{Batch, Cell, Span, Value};
+use crate::event::key_path::PathMatch;
+use crate::event::{Batch, Cell, Field, Span, Value, json};
 use crate::lexer::ansi::ESC;
 use crate::masking::mask::{UnescapedLayers, is_whole_word, with_doubled_quotes};
 use crate::sorting::SharedSort;
+use crate::stages::fields::field_path::FieldPath;
 
 /// With this many agreeing bytes around it, an occurrence is no chance.
 const MIN_AGREEMENT: usize = 4;
@@ -24,6 +28,13 @@ const MIN_AGREEMENT: usize = 4;
 /// The most objects with a namesake of a changed field that are looked for in a copy of the record. Further ones lose
 /// that member in the text.
 const MAX_SEARCHED_OBJECTS: usize = 64;
+
+/// The most changes of one name that are tried at each of its occurrences.
+const MAX_NAMESAKES: usize = 64;
+
+/// Limits on the values that are taken for a field's because of their name alone.
+const MAX_GUESSES: usize = 256;
+const MAX_GUESSED_LEN: usize = 4096;
 
 /// Which of an event's texts is searched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +58,8 @@ struct Occurrence {
 /// The search for the changes of one event.
 #[derive(Default)]
 pub(super) struct PlaceSearch {
+    /// The line that the fields were parsed from, before any edit; `None` if it is unknown.
+    pub line: Option<Span>,
     row: usize,
     /// The hash of each change's name, and its index; sorted.
     names: Vec<(u32, usize)>,
@@ -54,10 +67,13 @@ pub(super) struct PlaceSearch {
     unnamed: Vec<usize>,
     layers: UnescapedLayers,
     places: Vec<Place>,
+    /// The other values that follow a change's name.
+    guesses: Vec<Place>,
 }
 
 fn hash(name: &[u8]) -> u32 {
-    name.iter().fold(0_u32, |hash, byte| hash.wrapping_mul(31).wrapping_add(u32::from(*byte)))
+    name.iter()
+        .fold(0_u32, |hash, byte| hash.wrapping_mul(31).wrapping_add(u32::from(byte.to_ascii_lowercase())))
 }
 
 impl PlaceSearch {
@@ -86,9 +102,12 @@ impl PlaceSearch {
         changes: &mut [FieldChange],
     ) -> Option<SplicedText> {
         self.places.clear();
+        self.guesses.clear();
         self.find_named(batch, text, role, changes);
-        self.spare_other_fields(batch, text, changes);
+        self.spare_other_objects(batch, text, changes);
+        self.spare_other_texts(batch, text, 0, changes);
         self.note_findings(0, role, changes);
+        self.adopt_guesses(role, changes);
 
         let named = self.places.len();
         // A record may have many fields, and many changes. Few of those lack a name.
@@ -111,6 +130,7 @@ impl PlaceSearch {
                 self.find_unnamed(batch, text, role, at, &mut changes[at]);
             }
         }
+        self.spare_other_texts(batch, text, named, changes);
         self.note_findings(named, role, changes);
 
         if self.places.is_empty() {
@@ -128,7 +148,7 @@ impl PlaceSearch {
     }
 
     fn find_named(&mut self, batch: &Batch, text: Span, role: TextRole, changes: &mut [FieldChange]) {
-        let PlaceSearch { names, layers, places, .. } = self;
+        let PlaceSearch { names, layers, places, guesses, .. } = self;
         let stored = batch.text.stored(text);
         if names.is_empty() || memchr2_iter(b'=', b':', stored).next().is_none() {
             return;
@@ -136,24 +156,91 @@ impl PlaceSearch {
 
         layers.for_each_layer(stored, text.is_escaped(), |layer, to_stored| {
             visit_named(batch, layer, names, changes, |change, at, name, separator| {
-                if change.evidence == Evidence::Message && role != TextRole::Raw {
-                    return;
+                let is_searched = change.evidence != Evidence::Message || role == TextRole::Raw;
+                if !is_searched || !is_named_alike(batch, change.naming, layer, &name) {
+                    return false;
                 }
-                change.findings.has_name_in_raw |= role == TextRole::Raw;
-                if let Some(value) = value_after(layer, separator, batch.cell_value(change.old)) {
+
+                let is_exact = unquoted(&layer[name.clone()]) == batch.text.stored(change.name);
+                change.findings.has_name_in_raw |= is_exact && role == TextRole::Raw;
+                let old = batch.cell_value(change.old);
+                if is_exact && let Some(value) = value_after(layer, separator, old) {
                     places.push(named_place(layer, name, value, at, to_stored));
+                    return true;
                 }
+
+                let is_single =
+                    !change.is_of_object(batch) && !matches!(old, Value::Text(text) if text.contains(&b'\n'));
+                let is_pair = matches!(change.naming, Naming::Pair { .. });
+                if is_pair && is_single && role != TextRole::Field && guesses.len() < MAX_GUESSES {
+                    guesses.extend(
+                        word_after(layer, separator)
+                            .map(|word| named_place(layer, name, word, at, to_stored)),
+                    );
+                }
+                false
             });
         });
     }
 
-    /// Forgets the places that are members of the objects in the event's other fields, as `order.id` is beside `id`.
-    fn spare_other_fields(&mut self, batch: &Batch, text: Span, changes: &mut [FieldChange]) {
-        let is_own = |place: &Place| {
-            let source = changes[place.change].source;
-            source.is_some_and(|source| text.slice(place.whole.start, place.whole.end).contains(source))
-        };
-        if self.places.iter().all(|place| place.form != PlaceForm::Member || is_own(place)) {
+    /// A stage may have changed the message's letters or cut it, and with them a value. Its name then shows the place.
+    fn adopt_guesses(&mut self, role: TextRole, changes: &mut [FieldChange]) {
+        let first = self.places.len();
+        for guess in self.guesses.drain(..) {
+            let change = &mut changes[guess.change];
+            let is_missing = match role {
+                TextRole::Raw => !change.findings.is_in_raw,
+                _ => change.findings.is_guessed && !change.findings.is_in_message,
+            };
+            if is_missing && change.is_of_line && change.evidence == Evidence::Name {
+                change.findings.is_guessed = true;
+                self.places.push(guess);
+            }
+        }
+        self.note_findings(first, role, changes);
+    }
+
+    /// Forgets the pairs and words from `first` on that are inside a field which is no copy of the line.
+    fn spare_other_texts(&mut self, batch: &Batch, text: Span, first: usize, changes: &[FieldChange]) {
+        let is_doubtful = |place: &Place| place.form != PlaceForm::Member && !is_own(text, place, changes);
+        let Some(line) = self.line.filter(|_| self.places[first..].iter().any(is_doubtful)) else { return };
+        let mut scratch = Vec::new();
+        let line =
+            batch.text.plain(line, &mut scratch).split(|byte| *byte == b'\n').next().unwrap_or_default();
+
+        let mut spared = Vec::new();
+        for pair in batch.record_fields(&batch.rows[self.row]) {
+            let (Cell::Text(value) | Cell::Json(value)) = pair.value else { continue };
+            if !text.contains(value) {
+                continue;
+            }
+
+            let key = batch.text.stored(pair.key);
+            let is_parsed =
+                |field: &Field| FieldPath::literal(*field).in_record().match_key(key) != PathMatch::Unrelated;
+            let mut is_holder = batch.parsed_fields.iter().any(is_parsed);
+            if !is_holder && value.len() >= line.len() {
+                self.layers.for_each_layer(batch.text.stored(value), value.is_escaped(), |layer, _| {
+                    is_holder |= memmem::find(layer, line.trim_ascii()).is_some();
+                });
+            }
+            if !is_holder {
+                let start = value.start() - text.start();
+                spared.push(start..start + value.len());
+            }
+        }
+
+        spared.shared_sort_by_key(|range| range.start);
+        let mut at = 0;
+        self.places.retain(|place| {
+            at += 1;
+            at <= first || !is_doubtful(place) || !is_within(&spared, &place.whole)
+        });
+    }
+
+    /// Forgets the places that are members of the objects in the event's other fields.
+    fn spare_other_objects(&mut self, batch: &Batch, text: Span, changes: &mut [FieldChange]) {
+        if self.places.iter().all(|place| place.form != PlaceForm::Member || is_own(text, place, changes)) {
             return;
         }
 
@@ -166,6 +253,7 @@ impl PlaceSearch {
             visit_named(batch, json, &self.names, changes, |change, _, name, separator| {
                 has_namesake |= json[name.start] == b'"'
                     && value_after(json, separator, batch.cell_value(change.old)).is_some();
+                has_namesake
             });
             if !has_namesake {
                 continue;
@@ -183,10 +271,7 @@ impl PlaceSearch {
         }
 
         spared.shared_sort_by_key(|range| range.start);
-        self.places.retain(|place| {
-            let next = spared.partition_point(|range| range.start <= place.whole.start);
-            next == 0 || spared[next - 1].end < place.whole.end
-        });
+        self.places.retain(|place| !is_within(&spared, &place.whole));
     }
 
     fn find_unnamed(
@@ -197,11 +282,12 @@ impl PlaceSearch {
         at: usize,
         change: &mut FieldChange,
     ) {
+        if change.evidence == Evidence::Message && role != TextRole::Raw {
+            return;
+        }
         match change.old {
             Cell::Text(value) | Cell::Json(value) if !value.is_empty() => {
-                if role == TextRole::Raw || change.evidence != Evidence::Message {
-                    self.find_text(batch, text, role, at, change, batch.text.stored(value));
-                }
+                self.find_text(batch, text, role, at, change, batch.text.stored(value))
             }
             Cell::Int(_) | Cell::Float(_) if role != TextRole::Field => {
                 self.find_number(batch, text, role, at, change)
@@ -225,6 +311,7 @@ impl PlaceSearch {
             Context::around(batch.text.view().onwards(before), &(before.len()..before.len() + source.len()))
         });
 
+        let is_object = change.is_of_object(batch) && value.len() > "{}".len();
         let in_csv = with_doubled_quotes(value);
         let mut found = Vec::new();
         self.layers.for_each_layer(batch.text.stored(text), text.is_escaped(), |layer, to_stored| {
@@ -235,7 +322,9 @@ impl PlaceSearch {
                     // Another text has the place only if it is a copy of that part of the record.
                     let is_copy = before == CONTEXT_LEN.min(start)
                         && after == CONTEXT_LEN.min(layer.len() - range.end)
-                        && (before + after > 0 || role == TextRole::Message && value.len() >= CONTEXT_LEN);
+                        && (before + after > 0
+                            || is_object
+                            || role == TextRole::Message && value.len() >= CONTEXT_LEN);
                     // A message of several lines lacks the fields of its first.
                     let is_joined = role == TextRole::Message && before.max(after) == CONTEXT_LEN;
                     if role == TextRole::Raw || is_copy || is_joined {
@@ -303,30 +392,83 @@ impl PlaceSearch {
     }
 }
 
-/// Visits the names in a text that changes have, with the change's index, the name's range and the separator's offset.
+/// Whether a place has the very bytes that its value or its name was parsed from.
+fn is_own(text: Span, place: &Place, changes: &[FieldChange]) -> bool {
+    let change = &changes[place.change];
+    text.slice(place.whole.start, place.whole.end).contains(change.source.unwrap_or(change.name))
+}
+
+/// Whether a range is inside one of these, which are sorted.
+fn is_within(ranges: &[Range<usize>], range: &Range<usize>) -> bool {
+    let next = ranges.partition_point(|other| other.start <= range.start);
+    next > 0 && range.end <= ranges[next - 1].end
+}
+
+/// Whether a text writes a name as the field's own text does.
+fn is_named_alike(batch: &Batch, naming: Naming, text: &[u8], name: &Range<usize>) -> bool {
+    let is_member = matches!(text[name.start], b'"' | b'\'');
+    let before = text[..name.start].last().copied();
+    let is_in_query = matches!(before, Some(b'?' | b'&'));
+    match naming {
+        // A shipper's member stands for an equal pair of its line too.
+        Naming::Member => is_member || !batch.inner_lines.is_empty() && !is_in_query,
+        Naming::Pair { after } => !is_member && (!is_in_query || before == Some(after)),
+        Naming::Unknown => !is_in_query,
+    }
+}
+
+fn unquoted(name: &[u8]) -> &[u8] {
+    match name {
+        [b'"' | b'\'', name @ .., _] => name,
+        name => name,
+    }
+}
+
+/// Visits the names in a text that changes have in any letter case, with the change's index, the name's range and the
+/// separator's offset. `visit` returns whether the change has its place there.
 #[inline]
 fn visit_named(
     batch: &Batch,
     text: &[u8],
     names: &[(u32, usize)],
     changes: &mut [FieldChange],
-    mut visit: impl FnMut(&mut FieldChange, usize, Range<usize>, usize),
+    mut visit: impl FnMut(&mut FieldChange, usize, Range<usize>, usize) -> bool,
 ) {
+    // The changes of a repeated key are in the order of their places.
+    let mut last_found = 0;
     for separator in memchr2_iter(b'=', b':', text) {
         let Some(quoted) = name_before(text, separator) else { continue };
-        let name = match &text[quoted.clone()] {
-            [b'"' | b'\'', name @ .., _] => name,
-            name => name,
-        };
+        let name = unquoted(&text[quoted.clone()]);
 
         let wanted = hash(name);
         let first = names.partition_point(|(hash, _)| *hash < wanted);
-        for (_, at) in names[first..].iter().take_while(|(hash, _)| *hash == wanted) {
-            if batch.text.stored(changes[*at].name) == name {
-                visit(&mut changes[*at], *at, quoted.clone(), separator);
+        let end = first + names[first..].partition_point(|(hash, _)| *hash == wanted);
+        let next = (first + names[first..end].partition_point(|(_, at)| *at <= last_found)).min(end);
+        for (_, at) in names[next..end].iter().chain(&names[first..next]).take(MAX_NAMESAKES) {
+            let change = &mut changes[*at];
+            if batch.text.stored(change.name).eq_ignore_ascii_case(name)
+                && visit(change, *at, quoted.clone(), separator)
+            {
+                last_found = *at;
+                break;
             }
         }
     }
+}
+
+/// The range of the word or the quoted text after a separator.
+fn word_after(text: &[u8], separator: usize) -> Option<Range<usize>> {
+    let start = separator + 1;
+    let word = text[start..]
+        .iter()
+        .take(MAX_GUESSED_LEN)
+        .take_while(|byte| !byte.is_ascii_whitespace() && **byte != b'"');
+    let end = if text.get(start) == Some(&b'"') {
+        json::string(text, start).unwrap_or(text.len())
+    } else {
+        start + word.count()
+    };
+    (end > start).then_some(start..end)
 }
 
 /// The range of a value after a separator, with its quotes.

@@ -52,6 +52,8 @@ impl Place {
 struct Splice {
     old: Range<usize>,
     new: Range<usize>,
+    /// It is a document without a name, such as the whole text of a field that `parse` has read.
+    is_document: bool,
 }
 
 /// A text and its edited copy.
@@ -99,11 +101,19 @@ impl SplicedText {
             copied = old.end;
 
             let start = out.len();
-            let new = batch.cell_value(changes[place.change].new);
+            let change = &changes[place.change];
+            let new = batch.cell_value(change.new);
+            let is_bare = place.form == PlaceForm::Bare;
             if new != Value::Missing {
                 write_escaped(new, place.form, strings.depth_at(stored, place.whole.start), &mut out);
+            } else if is_bare && out.trim_ascii_end().ends_with(b"\":") {
+                out.extend_from_slice(b"null");
             }
-            splices.push(Splice { old, new: start..out.len() });
+            splices.push(Splice {
+                old,
+                new: start..out.len(),
+                is_document: is_bare && change.is_of_object(batch),
+            });
         }
         out.extend_from_slice(&stored[copied..]);
         SplicedText { old: text, new: batch.text.push(&out), splices }
@@ -126,7 +136,11 @@ impl SplicedText {
         }
         let range = self.range_of(span);
         let next = self.splices.get(self.next_splice(range.start));
-        next.is_some_and(|splice| splice.old.start <= range.start && range.end <= splice.old.end)
+        next.is_some_and(|splice| {
+            splice.old.start <= range.start
+                && range.end <= splice.old.end
+                && !(splice.is_document && splice.old == range)
+        })
     }
 
     /// The new offset of an old one that no splice has inside.

@@ -35,6 +35,15 @@ fn a_removed_field_leaves_its_place_and_no_other() {
         (r#"{"user":"a","user.id":1,"users":2}"#, "user", r#"{"users":2}"#),
         (r#"{"msg":"error: late","error":"late"}"#, "error", r#"{"msg":"error: late"}"#),
         (r#"{"a":1,"o":{"x":NaN,"s":"t"}}"#, "o", r#"{"a":1,"o":{"x":NaN}}"#),
+        (r#"{"msg":"GET /?n=1","n":1,"sql":"if n=1"}"#, "n", r#"{"msg":"GET /?n=1","sql":"if n=1"}"#),
+        (r#"msg=hi sql="if n=1" url=/?n=1 n=1"#, "n", r#"msg=hi sql="if n=1" url=/?n=1"#),
+        (r#"{"log":"secret","level":"info"}"#, "log", r#"{"level":"info"}"#),
+        ("INFO hi a=1 a=2 a=1 b=1", "a", "INFO hi b=1"),
+        (
+            r#"10.9.8.7 - ann lee [10/Mar/2026:10:00:00 +0000] "GET / HTTP/1.1" 200 2"#,
+            "user",
+            r#"10.9.8.7 -  [10/Mar/2026:10:00:00 +0000] "GET / HTTP/1.1" 200 2"#,
+        ),
         (r#"{"msg":"hi","logger":"app","a":1}"#, "logger", r#"{"msg":"hi","a":1}"#),
         (
             r#"INFO:     192.0.2.7:200 - "GET /a HTTP/1.1" 200 OK"#,
@@ -111,6 +120,30 @@ fn places_last_through_other_stages() {
         ),
     ] {
         assert_eq!(texts(parse, line, &stages), expected, "{stages}");
+    }
+}
+
+#[test]
+fn a_value_leaves_the_text_after_it_has_been_reshaped() {
+    let list = r#"{"l":[{"n":1},{"n":2}],"o":{"n":1,"m":[1]},"z":1}"#;
+    let body = r#"{"b":"{\"e\":\"x\",\"f\":1}","z":1}"#;
+    let parse_body = json!({ "parse": { "field": "b", "into": "o" } });
+    for (line, stages, expected) in [
+        (list, json!([{ "rename": { "l.n": "all" } }, { "drop": ["all", "o"] }]), r#"{"l":[{},{}],"z":1}"#),
+        (list, json!([{ "rename": { "l.n": "l.k" } }, { "drop": ["l.k", "o"] }]), r#"{"l":[{},{}],"z":1}"#),
+        (list, json!([{ "rename": { "o.n": "k" } }, { "drop": ["l", "o"] }]), r#"{"z":1}"#),
+        (body, json!([parse_body, { "drop": "o.e" }]), r#"{"b":"{\"f\":1}","z":1}"#),
+        (body, json!([parse_body, { "drop": "b" }, { "drop": "o" }]), r#"{"z":1}"#),
+        (
+            "INFO Hi e=Ann k=1",
+            json!([{ "set": { "message": "upper(message)" } }, { "drop": "e" }]),
+            "INFO HI K=1",
+        ),
+        (r#"{"a\"b":1,"k":1}"#, json!([{ "keep": "k" }]), r#"{"a\"b":null,"k":1}"#),
+    ] {
+        let [message, raw] = texts(&json!("auto"), line, &stages);
+        assert_eq!(raw, expected, "{stages}");
+        assert!(raw.ends_with(&message), "{stages}: {message}");
     }
 }
 
