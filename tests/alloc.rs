@@ -79,7 +79,9 @@ fn a_field_that_no_sink_writes_is_not_computed() {
         ("", "{message} {b}", true),
         (r#",{"drop":"a"}"#, "json", true),
         (r#",{"filter":"b > 0"}"#, "raw", true),
-        ("", "{message}", false),
+        // The text would show the new value of a parsed field.
+        ("", "{message}", true),
+        ("", "{level}", false),
         (r#",{"drop":["a","b"]}"#, "json", false),
         (r#",{"keep":"level"}"#, "json", false),
     ] {
