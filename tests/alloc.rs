@@ -72,8 +72,8 @@ fn the_hot_path_allocates_less_than_once_in_ten_events() {
 
 #[test]
 fn a_field_that_no_sink_writes_is_not_computed() {
-    // `parse_query` allocates for every event.
-    let set = r#"{"parse":"auto"},{"set":{"a":"parse_query(message)","b":"length(a)"}}"#;
+    // `parse_query` allocates for every event, and so would an edit of the text.
+    let set = r#"{"parse":{"keep_text":true}},{"set":{"a":"parse_query(message)","b":"length(a)"}}"#;
     for (after, format, is_computed) in [
         ("", "json", true),
         ("", "{message} {b}", true),

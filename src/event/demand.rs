@@ -43,11 +43,15 @@ impl FieldDemand {
         self.names.contains(field.name())
     }
 
-    /// Whether `message` or `raw` is read by one of its names.
+    /// Whether the record's text may be read: as `message` or `raw`, or as a record's field that holds it.
     pub fn reads_text(&self) -> bool {
-        let is_text =
-            |root: &String| root == Field::RAW.name() || aliases_of(Field::MESSAGE).contains(&root.as_str());
-        self.roots.iter().any(is_text)
+        let has_no_text = |root: &String| {
+            let mut others =
+                Field::built_in().filter(|(field, _)| !matches!(*field, Field::MESSAGE | Field::RAW));
+            others.any(|(_, known)| root_name(known.name) == root)
+                && !aliases_of(Field::MESSAGE).contains(&root.as_str())
+        };
+        !self.roots.iter().all(has_no_text)
     }
 
     /// Notes that a stage removes the field.

@@ -1,7 +1,7 @@
 //! Machine-readable line formats: JSON, the raw record, or a template.
 
 use crate::config::{Diags, Settings};
-use crate::event::{Event, EventId, FieldDemand, RowFlags, Schema};
+use crate::event::{Event, EventId, Field, FieldDemand, RowFlags, Schema};
 
 use super::beats;
 use crate::text::template::Template;
@@ -67,7 +67,7 @@ impl LineFormat {
     pub fn demand(&self) -> FieldDemand {
         match self {
             LineFormat::Json | LineFormat::Beats => FieldDemand::all(),
-            LineFormat::Raw => FieldDemand::default(),
+            LineFormat::Raw => FieldDemand::only([Field::RAW]),
             LineFormat::Template(template) => FieldDemand::only(template.fields().map(|(field, _)| field)),
         }
     }

@@ -387,6 +387,9 @@ impl Map for Filter {
     }
 
     fn prune(&mut self, demand: &mut FieldDemand) {
+        if self.matching.is_some() || self.exclude.is_some() {
+            demand.read(Field::RAW.name());
+        }
         self.condition.iter().chain(&self.also).for_each(|condition| condition.add_demand(demand));
     }
 

@@ -264,6 +264,25 @@ fn a_removed_or_replaced_value_is_in_no_sink() {
 }
 
 #[test]
+fn a_value_is_replaced_although_the_only_sink_writes_just_text() {
+    let dir = test_dir();
+    write_file(
+        dir.path(),
+        "in.log",
+        format!("{}\n", json!({ "msg": "paid", "payload": format!("card={MARK} b=1") })),
+    );
+    for format in ["raw", "{raw}", "{payload}"] {
+        let pipeline = json!({
+            "sources": { "in": { "file": { "paths": ["in.log"] } } },
+            "stages": [{ "parse": "auto" }, { "parse": { "field": "payload", "format": "logfmt" } }, { "set": { "card": 0 } }],
+            "sinks": { "out": { "file": { "path": "out", "format": format } } },
+        });
+        let (output, _) = run(dir.path(), pipeline.to_string(), &["--dry-run"]);
+        assert!(output.contains("card=0 b=1"), "{format}: {output}");
+    }
+}
+
+#[test]
 fn a_removed_value_is_in_no_dead_letter() {
     let server = MockServer::start(|request| {
         HttpReply::status(if request.lines().iter().any(|event| event["b"] == "bad") { 400 } else { 200 })
