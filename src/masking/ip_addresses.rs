@@ -72,7 +72,9 @@ fn is_inside_word(text: &[u8], range: &Range<usize>) -> bool {
 }
 
 fn is_ipv4_at(text: &[u8], run: &Range<usize>) -> bool {
-    let (before, number, after) = (&text[..run.start], &text[run.clone()], &text[run.end..]);
+    let before = &text[..run.start];
+    let number = &text[run.clone()];
+    let after = &text[run.end..];
     std::str::from_utf8(number).is_ok_and(|number| number.parse::<Ipv4Addr>().is_ok())
         && !is_inside_word(text, run)
         && !is_version(before, number, after)

@@ -72,7 +72,8 @@ fn add_covered_scalars(stored: &[u8], hit: &Range<usize>, layout: &JsonLayout, f
         if *kind == ScalarKind::Number {
             add_number(stored, range, found);
         } else {
-            let (first, start) = (found.len(), hit.start.max(range.start));
+            let first = found.len();
+            let start = hit.start.max(range.start);
             mask::all(&stored[start..end.min(range.end)], true, found);
             shift(&mut found[first..], start);
         }

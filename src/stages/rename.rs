@@ -328,7 +328,8 @@ impl TakenValues {
             // The text around a parsed value shows its place.
             let is_member_number =
                 matches!(single, Value::Int(_) | Value::Float(_)) && found.path.text.contains(&b'.');
-            let value = match batch.cell_of(single).filter(|_| moved.is_parsed) {
+            let in_place = if moved.is_parsed { batch.cell_of(single) } else { None };
+            let value = match in_place {
                 Some(cell) => cell,
                 None if moved.is_parsed && is_member_number => {
                     ndjson::value(single, &mut self.buffer);

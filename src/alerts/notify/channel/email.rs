@@ -1,7 +1,7 @@
 //! Mail over SMTP. A connection that should be encrypted never falls back to plain text.
 //!
 //! Without any setting for encryption, it uses STARTTLS if the server offers it, and accepts any certificate: many relays
-//! have a self-signed one, and whoever could forge it could also remove the offer.
+//! have a self-signed one, and an attacker who can forge it can also remove the offer.
 //!
 //! lettre takes no verifier. Its handshake therefore only proves that the server has the certificate's private key, and
 //! the certificate is verified next, before credentials or mail are sent.

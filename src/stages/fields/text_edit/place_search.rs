@@ -203,7 +203,11 @@ impl PlaceSearch {
     /// Forgets the pairs and words from `first` on that are inside a field which is no copy of the line.
     fn spare_other_texts(&mut self, batch: &Batch, text: Span, first: usize, changes: &[FieldChange]) {
         let is_doubtful = |place: &Place| place.form != PlaceForm::Member && !is_own(text, place, changes);
-        let Some(line) = self.line.filter(|_| self.places[first..].iter().any(is_doubtful)) else { return };
+        let Some(line) = self.line else { return };
+        if !self.places[first..].iter().any(is_doubtful) {
+            return;
+        }
+
         let mut scratch = Vec::new();
         let line =
             batch.text.plain(line, &mut scratch).split(|byte| *byte == b'\n').next().unwrap_or_default();
