@@ -267,6 +267,13 @@ fn unreadable_log_driver_is_a_warning_unless_nothing_is_readable() {
         .output()
         .assert_code(1)
         .assert_stderr_contains(mute.name());
+    // An empty log is readable, and the other container's failure is not its own.
+    let empty = start(&engine, &run, "empty", "true");
+    empty.wait();
+    logs(&engine, &["--all", "--label", &selected])
+        .output()
+        .assert_code(0)
+        .assert_stderr_contains(mute.name());
     let open = start(&engine, &run, "open", "echo shown");
     open.wait();
     let args = ["--all", "--label", selected.as_str(), "--format", "raw"];

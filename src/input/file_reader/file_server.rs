@@ -141,7 +141,6 @@ pub(super) fn serve(
 ) -> Result<(), SourceError> {
     let (sender, watcher) = (cx.sender, DirWatcher::new(cx.once, shutdown.clone(), handle));
     provider.set_waker(watcher.waker());
-    let failed = sender.progress().read.failed.get();
     let mut server = FileServer {
         provider,
         tails: Vec::new(),
@@ -201,8 +200,9 @@ pub(super) fn serve(
     server.save_renamed(cx);
     server.save_copies(cx);
     dir_index::clear_cache();
-    let read = server.tails.iter().any(|tail| tail.was_read);
-    if cx.once && !read && sender.progress().read.failed.get() > failed && !*shutdown.borrow() {
+    let has_failed = server.tails.iter().any(|slot| slot.tail.has_failed());
+    let has_read = server.tails.iter().any(|slot| slot.was_read);
+    if cx.once && has_failed && !has_read && !*shutdown.borrow() {
         return Err(SourceError::Nothing(format!("none of the files can be read: {description}")));
     }
     Ok(())

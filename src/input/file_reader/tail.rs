@@ -973,6 +973,11 @@ impl Tail {
         self.failure.as_ref().filter(|_| is_failed).map(|failure| failure.reason.as_str())
     }
 
+    /// Whether the last attempt to read a file has failed.
+    pub(super) fn has_failed(&self) -> bool {
+        self.failure.is_some()
+    }
+
     fn report_error(&mut self, path: &Path, cause: &io::Error, cx: &TailContext<'_>) {
         self.state = FileState::Failed(cx.clock.now() + RETRY_DELAY);
         let file = cause
