@@ -1,13 +1,10 @@
 //! File descriptor budget shared by the readers of all sources.
 //!
 //! * Some descriptors are reserved for the checkpoint, the sinks and their connections.
-//! * While few files are open, files at EOF stay open, so that data written just before deletion is still read.
-//! * While many are open, files at EOF are closed until they change.
+//! * Files at EOF stay open, so that data written just before deletion is still read.
+//! * Once half of the budget is used, files at EOF are closed until they change.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-
-/// Maximum number of idle files kept open.
-const MAX_IDLE_FILES: usize = 1024;
 
 /// Bounds on the descriptors reserved for the rest of the program, normally a quarter of the limit.
 const RESERVED: (usize, usize) = (32, 1024);
@@ -54,7 +51,7 @@ impl DescriptorLimits {
     fn new(limit: usize) -> DescriptorLimits {
         let free = (limit / 4).clamp(RESERVED.0, RESERVED.1);
         let max_open = limit.saturating_sub(free).max(1);
-        DescriptorLimits { max_open, max_idle: (max_open / 2).min(MAX_IDLE_FILES) }
+        DescriptorLimits { max_open, max_idle: max_open / 2 }
     }
 
     /// Whether another file must be closed before one is opened.
@@ -75,7 +72,7 @@ mod tests {
     #[test]
     fn descriptors_are_reserved_at_any_limit() {
         for (limit, most, quiet) in
-            [(16, 1, 0), (64, 32, 16), (256, 192, 96), (1 << 20, (1 << 20) - 1024, 1024)]
+            [(16, 1, 0), (64, 32, 16), (256, 192, 96), (1 << 20, (1 << 20) - 1024, (1 << 19) - 512)]
         {
             let limits = DescriptorLimits::new(limit);
             assert_eq!((limits.max_open, limits.max_idle), (most, quiet), "{limit}");
