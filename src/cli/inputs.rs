@@ -294,8 +294,7 @@ impl InputFlags {
             list.push(Input::Desktop(find_desktop_logs()?));
         }
         if !arguments.archives.is_empty() {
-            let need =
-                ObjectNeed { period, tail: purpose.tail.as_ref(), lists_everything: self.lines.no_seek };
+            let need = ObjectNeed { period, tail: purpose.tail.as_ref() };
             list.push(Input::Archive(archives::fetch(&arguments.archives, need, self.quiet)?.into()));
         }
         Ok(list)

@@ -3,10 +3,8 @@
 //! * The sink's objects become one file in time order, without the lines that were sent twice. Each other object becomes a
 //!   file with its name.
 //! * Objects outside the period are not fetched, nor are the sink's objects before the last events of `--tail`.
-//! * The listing skips the sink's folders of other days; see [`dated_folders`].
+//! * The whole prefix is listed, because a folder's name proves nothing about the times of its objects.
 //! * An object that cannot be read fails the download, so no result is incomplete in silence.
-
-mod dated_folders;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, HashSet};
@@ -32,11 +30,10 @@ use crate::input::file_reader::decode_stream;
 use crate::lexer::timestamp::parse_rfc3339;
 use crate::output::delivery::DeliveryOptions;
 use crate::output::network_sink::RequestError;
-use crate::output::s3::bucket::{Bucket, ListingStart, StoredObject};
+use crate::output::s3::bucket::{Bucket, StoredObject};
 use crate::output::s3::object_name;
 use crate::output::time_merge::external_sort::{ExternalSort, SortLimits};
 use crate::sorting::SharedSort as _;
-use dated_folders::DatedFolders;
 
 /// The start of an archive's address.
 pub const SCHEME: &str = "s3://";
@@ -92,8 +89,6 @@ pub struct ObjectNeed<'a> {
     pub period: Period,
     /// Only those with the last events.
     pub tail: Option<&'a TailLimit>,
-    /// Whether the folders of other days are listed too.
-    pub lists_everything: bool,
 }
 
 impl Download {
@@ -215,23 +210,10 @@ async fn list(bucket: &Bucket, prefix: &str, need: ObjectNeed<'_>) -> Result<Vec
         object.key.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     };
     let mut objects = Vec::new();
-    let mut start = ListingStart::First;
-    let mut folders = (!need.lists_everything).then(|| DatedFolders::new(need.period));
+    let mut token = None;
     let (mut has_any, mut has_named) = (false, false);
     loop {
-        let page = with_retries(async || bucket.list(prefix, &start).await).await?;
-        if matches!(&start, ListingStart::After(key) if page.contents.iter().any(|object| object.key <= *key))
-        {
-            // The store ignores `start-after`.
-            objects.clear();
-            start = ListingStart::First;
-            folders = None;
-            continue;
-        }
-
-        let jump = folders
-            .as_mut()
-            .and_then(|folders| folders.jump_after(page.contents.iter().map(|object| object.key.as_str())));
+        let page = with_retries(async || bucket.list(prefix, token.as_deref()).await).await?;
         for object in page.contents.into_iter().filter(|object| !object.key.ends_with('/')) {
             has_any = true;
             has_named |= is_named(&object);
@@ -245,11 +227,13 @@ async fn list(bucket: &Bucket, prefix: &str, need: ObjectNeed<'_>) -> Result<Vec
         if objects.len() > MAX_OBJECTS {
             return Err("it has more than a million objects; use --since or a longer prefix".to_owned());
         }
-        match jump.map(ListingStart::After).or(page.next_continuation_token.map(ListingStart::Token)) {
-            _ if !page.is_truncated => break,
-            Some(next) if next != start => start = next,
-            _ => return Err("the store does not continue its listing; use a longer prefix".to_owned()),
+        if !page.is_truncated {
+            break;
         }
+        if page.next_continuation_token.is_none() || page.next_continuation_token == token {
+            return Err("the store does not continue its listing; use a longer prefix".to_owned());
+        }
+        token = page.next_continuation_token;
     }
     if has_named && !prefix.is_empty() && !prefix.ends_with('/') {
         let listed = objects.len();

@@ -154,7 +154,7 @@ fn commands_read_archives_and_skip_objects_outside_the_period() {
 
 #[test]
 #[ignore = "needs peers"]
-fn a_period_lists_and_a_tail_downloads_only_what_it_needs() {
+fn a_period_finds_objects_in_any_folder_and_a_tail_downloads_only_the_newest() {
     let store = ObjectStore::start();
     let line = |n: u32| format!("2026-01-{:02}T10:{:02}:00Z INFO n{n}\n", 1 + n / 50, n % 50);
     let sink = json!({ "s3": { "bucket": "logs", "prefix": "app/%Y/%m/%d/" }, "delivery": { "events": 1 } });
@@ -162,14 +162,14 @@ fn a_period_lists_and_a_tail_downloads_only_what_it_needs() {
         .sign_in(Forwarder::new(sink, &String::from_iter((0..1200).map(line))).once(), "key")
         .output()
         .assert_code(0);
-    // Reading this fails. It is beyond the first page, and its name claims a later day than its folder.
-    store.put("app/2026/01/22/20260122T000000Z_20260124T101000Z_mcpp1_0.ndjson.gz", b"\x1f\x8b\x08\0");
+    // Both are beyond the first page. Reading the second fails.
+    store.put("app/2026/01/22/copied.log", b"2026-01-24T09:00:00Z INFO from another program\n");
+    store.put("app/2026/01/22/20260122T000000Z_20260122T101000Z_mcpp1_0.ndjson.gz", b"\x1f\x8b\x08\0");
 
     let run = |flags: &str| {
         store.sign_in(mcpp(["logs", "s3://logs/app", "--format=json"]).args(flags.split(' ')), "key").output()
     };
-    assert_eq!(run("--since=2026-01-24").assert_code(0).json().len(), 50);
-    run("--since=2026-01-24 --no-seek").assert_code(1);
+    assert_eq!(run("--since=2026-01-24").assert_code(0).json().len(), 51);
     assert_eq!(run("--tail=2 --filter=[05]$").assert_code(0).messages(), ["n1190", "n1195"]);
     run("--tail=2 --no-seek").assert_code(1);
 }

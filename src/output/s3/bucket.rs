@@ -53,16 +53,6 @@ pub(crate) struct ListingPage {
     pub next_continuation_token: Option<String>,
 }
 
-/// Where a page of a listing starts.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum ListingStart {
-    First,
-    /// After the page that has given this token.
-    Token(String),
-    /// After this key, which need not exist.
-    After(String),
-}
-
 /// An entry of a listing.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -231,13 +221,11 @@ impl Bucket {
         quick_xml::de::from_reader(&reply.body[..]).map_err(|_| self.not_a_store())
     }
 
-    /// Lists one page of the objects whose keys start with `prefix`.
-    pub async fn list(&self, prefix: &str, start: &ListingStart) -> Result<ListingPage, RequestError> {
+    /// Lists one page of the objects whose keys start with `prefix`. `token` is that of the page before.
+    pub async fn list(&self, prefix: &str, token: Option<&str>) -> Result<ListingPage, RequestError> {
         let mut query = format!("prefix={}", percent_encode(prefix));
-        match start {
-            ListingStart::First => {}
-            ListingStart::Token(token) => query += &format!("&continuation-token={}", percent_encode(token)),
-            ListingStart::After(key) => query += &format!("&start-after={}", percent_encode(key)),
+        if let Some(token) = token {
+            query += &format!("&continuation-token={}", percent_encode(token));
         }
         self.read_page(&self.send(self.list_request(&query), MAX_PAGE_BYTES).await?)
     }
