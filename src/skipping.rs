@@ -13,15 +13,13 @@
 //!
 //! **The prefilter** (`plan/pushdown.rs`) drops a line that has no required literal, and a record whose level is not
 //! wanted. It is exact: no encoder escapes the literals, and a line with colours or escaped letters is parsed. So are
-//! the lines from which later ones take their date or the scale of their levels. It can miss only a scale that a stream
-//! first shows after a hundred JSON records without digits for levels; later levels are then guesses.
+//! the lines from which later ones take their date or the scale of their levels.
 //!
 //! **An archive's index** (`input/block_index.rs`) rules out a block by its times and its search terms. It is exact in
 //! any order of the lines, because it has seen them all, and an exported line depends on no other. Blocks with other
 //! lines are read, and so are those without extracted calls if the answer uses calls.
 //!
-//! **The names of S3 objects** (`reading/s3.rs`) have the times of their events, so a download by them is exact. The
-//! listing jumps over folders of other days, and can miss an object that another program has put into one of those.
+//! **The names of S3 objects** (`reading/s3.rs`) have the times of their events, so a download by them is exact.
 //!
 //! **The search for words** ([`block_search`]) rules out a block of raw text. It sees through escapes, colours, and
 //! wrapped or split lines, and `input/file_reader/read_plan.rs` adds whole records around each hit.

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::event::Level;
 use crate::grammar::key_aliases::{KeyRole, role};
 
-/// The prefilter skips no JSON record until this many have shown that a stream has no digits for levels.
+/// After this many JSON records without a digit for a level, only a digit that gives a level counts.
 const SAMPLED_DOCUMENTS: u8 = 100;
 
 /// A log counts upwards once it has this many records at 0 or 1. No program has so many emergencies before its first INFO.
@@ -118,7 +118,13 @@ impl LevelScale {
         }
     }
 
-    /// Whether a JSON record may go unparsed, because later levels do not depend on it.
+    /// Whether later levels may depend on a JSON record, which the prefilter must then not skip.
+    #[inline]
+    pub fn may_depend_on(self, record: &[u8]) -> bool {
+        !self.is_settled() || matches!(self, LevelScale::Unused { .. }) && has_digit_for_level(record)
+    }
+
+    /// Whether only a record with a digit for its level can still change the scale, or none.
     #[inline]
     pub fn is_settled(self) -> bool {
         match self {
@@ -142,6 +148,22 @@ impl LevelScale {
 /// The level of a JSON record, if it is 0, 1 or 2 and therefore depends on the earlier records.
 pub fn low_digit(record: &[u8]) -> Option<u8> {
     written_digit(record).map(|(_, digit)| digit).filter(|digit| *digit <= 2)
+}
+
+/// Like [`written_digit`], but fast enough for the lines that the prefilter skips.
+fn has_digit_for_level(record: &[u8]) -> bool {
+    let is_padding = |byte: &&u8| matches!(byte, b' ' | b'\\' | b'"');
+    memchr::memchr_iter(b':', record).any(|colon| {
+        let (before, after) = (&record[..colon], &record[colon + 1..]);
+        let value = &after[after.iter().take_while(is_padding).count()..];
+        if !matches!(value, [b'0'..=b'7', b',' | b'}' | b' ' | b'\\' | b'"', ..]) {
+            return false;
+        }
+
+        let key_end = colon - before.iter().rev().take_while(is_padding).count();
+        let key = before[..key_end].rsplit(|byte| *byte == b'"').next().unwrap_or_default();
+        matches!(role(key), Some(KeyRole::Level(_)))
+    })
 }
 
 /// The first key of a level whose value is one digit, and that digit.
@@ -236,6 +258,21 @@ mod tests {
             ("10", r#""msg":"sent to syslog","path":"/facility/7""#, "ID"),
         ] {
             assert_eq!(levels("level", digits, members), expected, "{digits} {members}");
+        }
+    }
+
+    #[test]
+    fn a_late_digit_for_a_level_is_not_skipped() {
+        let scale = LevelScale::Unused { documents: SAMPLED_DOCUMENTS };
+        for (record, is_needed) in [
+            (r#"{"level":6,"msg":"a"}"#, true),
+            (r#"{"msg":"a", "severity" : "7"}"#, true),
+            (r#"{\"log\":{\"level\":\"0\"}}"#, true),
+            (r#"{"level":30,"id":6,"time":"10:00:06"}"#, false),
+            (r#"{"level":"info","retries":1}"#, false),
+        ] {
+            assert_eq!(scale.may_depend_on(record.as_bytes()), is_needed, "{record}");
+            assert!(!LevelScale::Syslog.may_depend_on(record.as_bytes()));
         }
     }
 

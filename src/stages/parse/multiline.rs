@@ -577,7 +577,7 @@ impl<'a> MultilineBatch<'a> {
                 .buffered
                 .as_ref()
                 .map_or_else(|| self.batch.text.stored(open.row.raw), |held| &held.pieces[0]);
-            !stream.scale.is_settled() && first.starts_with(b"{")
+            first.starts_with(b"{") && stream.scale.may_depend_on(first)
         };
         if has_no_hit && is_line && can_skip && self.parse.dropped_levels.is_empty() && !may_show_scale() {
             let from = open.input_row;
@@ -1082,15 +1082,16 @@ impl MultilineBatch<'_> {
             return false;
         }
         // Every line must be parsed until a timestamp is known, or if timestamps are incomplete.
-        let can_skip = known.zone_state.warm
-            && !known.zone_state.partial
-            && (line_start != LineStart::Document || known.scale.is_settled());
+        let can_skip = || {
+            let may_show_scale = line_start == LineStart::Document && known.scale.may_depend_on(stored);
+            known.zone_state.warm && !known.zone_state.partial && !may_show_scale
+        };
         let open = &self.scratch.open[slot];
         let is_over = !open.live
             || open.state.as_ref().is_some_and(|state| state.ends_before(line_start == LineStart::Call));
         let (from, to) = (row.raw.start(), row.raw.start() + row.raw.len());
         let hit = !is_unseen && self.batch.hits.any_within(from, to);
-        if !is_over || !(hit || can_skip) || !known.undecided.is_empty() {
+        if !is_over || !(hit || can_skip()) || !known.undecided.is_empty() {
             return false;
         }
         let hint = match line_start {
