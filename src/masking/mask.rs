@@ -195,6 +195,14 @@ fn unescape(
     let mut at = 0;
     while at < text.len() {
         let rest = &text[at..];
+        // These are most of the escapes of JSON within JSON.
+        if has_escapes && let [b'\\', byte @ (b'"' | b'\\'), ..] = *rest {
+            layer.bytes.push(byte);
+            layer.from.push(from(at..at + 2));
+            at += 2;
+            continue;
+        }
+
         let special = if has_escapes {
             memchr::memchr2(b'\\', ansi::ESC, rest)
         } else {
