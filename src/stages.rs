@@ -121,15 +121,15 @@ impl Stage {
         }
     }
 
-    /// The stages that mask secrets: this one, or those nested in it.
-    pub fn redactors(&self) -> Vec<&dyn Map> {
+    /// The stages that conceal values in this way: this one, or those nested in it.
+    pub fn concealing(&self, way: Concealment) -> Vec<&dyn Map> {
         let nested = match self {
-            Stage::Map(stage) if stage.redacts() => return vec![stage.as_ref()],
+            Stage::Map(stage) if stage.concealment() == Some(way) => return vec![stage.as_ref()],
             Stage::Map(stage) => stage.nested(),
             Stage::Scan(stage) => stage.nested(),
             Stage::Aggregator(_) => &[],
         };
-        nested.iter().flat_map(Stage::redactors).collect()
+        nested.iter().flat_map(|stage| stage.concealing(way)).collect()
     }
 
     /// See [`Scan::push_down`].
@@ -146,6 +146,15 @@ impl Stage {
             stage.serve_reader();
         }
     }
+}
+
+/// A way in which a stage keeps values from the sinks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Concealment {
+    /// It masks them in any text, parsed or not.
+    MasksText,
+    /// It removes or replaces fields, and so needs a parsed record.
+    EditsFields,
 }
 
 /// A stateless stage.
@@ -169,9 +178,9 @@ pub trait Map: Send + Sync {
         &[]
     }
 
-    /// Whether the stage masks secrets. If so, it is also applied to dead letters that contain a raw record.
-    fn redacts(&self) -> bool {
-        false
+    /// How the stage keeps values from the sinks. The dead letter of an unprocessed record must not have them either.
+    fn concealment(&self) -> Option<Concealment> {
+        None
     }
 
     /// Describes the predicates that can be pushed down before parsing. `input` is the schema before this stage.

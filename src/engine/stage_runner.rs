@@ -3,7 +3,7 @@
 //! * An event that causes a panic on its own is removed before that stage; the others continue.
 //! * If the stage state is the cause, it is dead-lettered and reset, because every later event would panic too.
 //! * Probing uses copies, so it does not affect the stage state.
-//! * A poison record passes through every redacting stage before it is written.
+//! * A poison record is masked before it is written. If the pipeline edits fields, only its size and log are written.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
@@ -14,7 +14,7 @@ use crate::event::stage_state::FlushReason;
 use crate::event::{Batch, Buffer, FileLead, Nanos, PartitionId, Row, RowFlags, Span, Text};
 use crate::input::DynDecoder;
 use crate::plan::PlannedStage;
-use crate::stages::Stage;
+use crate::stages::{Concealment, Stage};
 
 use super::tap::Tap;
 
@@ -195,7 +195,14 @@ pub(super) fn redact<'a>(
     let all = Span::in_buf(0, record.len());
     batch.rows.push(Row { raw: all, message: all, records: 1, ..Row::default() });
     for planned in stages {
-        let redact = || planned.stage.redactors().iter().for_each(|stage| stage.apply(&mut batch));
+        if !planned.stage.concealing(Concealment::EditsFields).is_empty() {
+            let (size, log, kind) = (record.len(), &partition.name, planned.kind);
+            return format!("[{size} bytes of {log}, not kept because `{kind}` has not edited them]")
+                .into_bytes();
+        }
+
+        let maskers = planned.stage.concealing(Concealment::MasksText);
+        let redact = || maskers.iter().for_each(|stage| stage.apply(&mut batch));
         if catch_unwind(AssertUnwindSafe(redact)).is_err() {
             return format!("[{} bytes on which {} panics]", record.len(), planned.kind).into_bytes();
         }

@@ -7,7 +7,7 @@ use serde_json::Value;
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, DynStageState, FieldDemand, FlushReason, Nanos, Schema};
 use crate::skipping::{PushdownHint, RequiredLiterals};
-use crate::stages::{DynScan, Map, Stage};
+use crate::stages::{Concealment, DynScan, Map, Stage};
 
 /// Wraps a stage of the named source.
 pub(super) fn wrap(source: &str, stage: Stage) -> Stage {
@@ -51,8 +51,8 @@ impl Map for SourceScope<dyn Map> {
         self.stage.nested()
     }
 
-    fn redacts(&self) -> bool {
-        self.stage.redacts()
+    fn concealment(&self) -> Option<Concealment> {
+        self.stage.concealment()
     }
 }
 

@@ -11,7 +11,7 @@ use crate::stages::fields::labels;
 use crate::stages::fields::text_edit::{NewMessage, TextEditor, field_of_key};
 use crate::stages::watch::{StepList, Steps};
 
-use super::{Map, Stage, StageKind};
+use super::{Concealment, Map, Stage, StageKind};
 
 /// `drop`
 pub const KIND: StageKind = StageKind {
@@ -74,6 +74,10 @@ impl Map for Drop {
 
     fn prune(&mut self, demand: &mut FieldDemand) {
         self.paths.iter().for_each(|path| demand.remove(path.field));
+    }
+
+    fn concealment(&self) -> Option<Concealment> {
+        Some(Concealment::EditsFields)
     }
 
     fn apply(&self, batch: &mut Batch) {

@@ -19,7 +19,7 @@ use crate::stages::fields::text_edit::{NewMessage, TextEditor};
 use crate::stages::watch::{StepList, Steps};
 
 use super::drop::clear;
-use super::{Map, Stage, StageKind};
+use super::{Concealment, Map, Stage, StageKind};
 
 /// `keep`
 pub const KIND: StageKind = StageKind {
@@ -108,6 +108,10 @@ impl Map for Keep {
         let has_any_root = self.paths.iter().any(|path| path.own_name().starts_with('*'));
         *demand =
             if has_any_root { FieldDemand::all() } else { FieldDemand::only(self.fields.iter().copied()) };
+    }
+
+    fn concealment(&self) -> Option<Concealment> {
+        Some(Concealment::EditsFields)
     }
 
     fn apply(&self, batch: &mut Batch) {

@@ -28,7 +28,7 @@ use crate::stages::fields::field_path::FieldPath;
 use crate::stages::fields::record_fields;
 use crate::stages::watch::StepList;
 
-use super::{Map, Stage, StageKind};
+use super::{Concealment, Map, Stage, StageKind};
 
 mod chosen_values;
 mod clean_fields;
@@ -259,8 +259,8 @@ impl Map for Redact {
         }
     }
 
-    fn redacts(&self) -> bool {
-        true
+    fn concealment(&self) -> Option<Concealment> {
+        Some(Concealment::MasksText)
     }
 
     fn apply(&self, batch: &mut Batch) {

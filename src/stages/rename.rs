@@ -19,7 +19,7 @@ use crate::stages::watch::{StepList, Steps};
 use crate::text::ndjson::{self, RESERVED};
 
 use super::drop::{clear, protection_reason};
-use super::{Map, Stage, StageKind};
+use super::{Concealment, Map, Stage, StageKind};
 
 /// `rename`
 pub const KIND: StageKind = StageKind {
@@ -197,6 +197,10 @@ impl Map for Renames {
             }
             rename.listed_target = list.fault(range);
         }
+    }
+
+    fn concealment(&self) -> Option<Concealment> {
+        Some(Concealment::EditsFields)
     }
 
     fn apply(&self, batch: &mut Batch) {

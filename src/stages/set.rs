@@ -15,7 +15,7 @@ use super::fields::field_writer::{FieldWriter, read_only_reason};
 use super::fields::record_fields;
 use super::fields::text_edit::{NewMessage, TextEditor};
 use super::watch::{StepList, Steps};
-use super::{Map, Stage, StageKind};
+use super::{Concealment, Map, Stage, StageKind};
 use crate::config::document::NodeValue;
 use crate::config::{Diags, Settings};
 use crate::event::{Batch, Cell, Field, FieldDemand, FieldType, Presence, Schema, Value};
@@ -346,6 +346,10 @@ impl Map for Set {
             }
             list.declare(assignment.field);
         }
+    }
+
+    fn concealment(&self) -> Option<Concealment> {
+        Some(Concealment::EditsFields)
     }
 
     fn apply(&self, batch: &mut Batch) {

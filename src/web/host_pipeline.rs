@@ -22,7 +22,7 @@ use crate::fleet::snapshot::scope::FleetScope;
 use crate::masking::mask_text;
 use crate::plan::Plan;
 use crate::plan::web::PlannedWeb;
-use crate::stages::redact;
+use crate::stages::{Concealment, redact};
 use crate::telemetry::Progress;
 use crate::telemetry::account::Impact;
 use crate::text::human;
@@ -77,7 +77,7 @@ impl HostPipeline {
                 return;
             }
             let mut batch = batch.clone();
-            redact.redactors().iter().for_each(|stage| stage.apply(&mut batch));
+            redact.concealing(Concealment::MasksText).iter().for_each(|stage| stage.apply(&mut batch));
             if let Some(counts) = counts.as_ref().filter(|_| engine.is_none()) {
                 remove_ids(&mut batch, |batch, row| Some(EventId::from_row(batch, row)));
                 let mut delta = LogCounts::default();

@@ -179,3 +179,24 @@ fn poison_dead_letters_are_redacted() {
     let text = letters[0].to_string();
     assert!(text.contains("<<a-0>>") && text.contains("password") && !text.contains("hunter2"), "{text}");
 }
+
+#[test]
+fn poison_dead_letters_have_no_field_that_a_stage_removes() {
+    for stage in [
+        "drop: email",
+        "keep: [level]",
+        "set: { email: sha256(email) }",
+        "{ when: exists(email), stages: [drop: email] }",
+    ] {
+        let dir = crate::harness::test_dir();
+        let pipeline = PIPELINE.replace("  - parse: auto\n", &format!("  - parse: auto\n  - {stage}\n"));
+        let line = "level=info msg=boom email=ann@example.com\n";
+        let mut plan =
+            mock_pipeline::plan(&pipeline, Script { partitions: vec![batches(line, &[])], ends: true });
+        plan.stages.insert(0, panics_on("boom"));
+
+        assert_eq!(mock_pipeline::run(plan, Some(dir.path())).dead_letters, 1, "{stage}");
+        let text = export::read(&dir.path().join("dead-letters/counts.ndjson"))[0].to_string();
+        assert!(text.contains("not kept") && !text.contains("ann@"), "{stage}: {text}");
+    }
+}
