@@ -9,15 +9,14 @@
 //!
 //! Requests go through bollard (`bollard_transport`), unless a test or measurement rules it out:
 //!
-//! | Request | Own implementation | Reason |
+//! | Request | Read by | Reason |
 //! |---|---|---|
 //! | List, inspect, version, info | `api_types` | bollard rejects a response for one unknown state or missing field. |
 //! | Events | `events` | An unknown event type or a malformed line would end bollard's stream. |
-//! | Logs | `response` | The engine writes one HTTP chunk per line. Polling avoids a wake-up for each. |
+//! | Logs | `response` | bollard yields each line on its own, and does not limit its length. |
 
 mod actions;
 mod bollard_transport;
-mod chunked;
 mod connect;
 mod error;
 mod exec;
@@ -29,6 +28,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hyper::http::response::Parts;
 use serde::de::DeserializeOwned;
 
 use super::address::Address;
@@ -39,7 +39,6 @@ pub(super) use connect::tls_config;
 pub use error::ClientError;
 pub(crate) use error::{ENGINE_TLS, describe_io_error};
 pub use exec::{Exec, Shell};
-use response::Head;
 
 /// Oldest supported API version.
 const MIN_API_VERSION: ApiVersion = ApiVersion { major: 1, minor: 24 };
@@ -161,9 +160,10 @@ struct Identity {
 impl Identity {
     /// Reads Podman's headers. Its `/version` queries the package manager and every container, which takes half a second
     /// on an idle host. Returns `None` for other engines, and if negotiating needs the engine's oldest API version.
-    fn of_podman(head: Head) -> Option<Identity> {
-        let api = ApiVersion::parse(&head.api_version?)?;
-        let identity = Identity { product: EngineProduct::Podman, version: head.podman_version?, api };
+    fn of_podman(ping: &Response) -> Option<Identity> {
+        let api = ApiVersion::parse(ping.header("api-version")?)?;
+        let version = ping.header("libpod-api-version")?.to_owned();
+        let identity = Identity { product: EngineProduct::Podman, version, api };
         (MIN_API_VERSION..=MAX_API_VERSION).contains(&api).then_some(identity)
     }
 
@@ -199,7 +199,7 @@ impl Client {
         let dialer = Dialer::new(address)?;
         let brief = Timeouts { read: timeouts.read.min(PING_TIMEOUT), ..timeouts };
         let from_ping = match request(&dialer, brief, "/_ping", ReadTimeout::Enabled).await {
-            Ok(response) => Identity::of_podman(response.head),
+            Ok(response) => Identity::of_podman(&response),
             Err(error @ (ClientError::Unreachable { .. } | ClientError::Timeout { .. })) => {
                 return Err(error);
             }
@@ -301,19 +301,16 @@ async fn request(
     wait: ReadTimeout,
 ) -> Result<Response, ClientError> {
     let (host, resource) = (dialer.address().to_string(), path.to_owned());
-    if path.bytes().any(|byte| !byte.is_ascii_graphic()) {
-        return Err(ClientError::InvalidResponse {
-            host,
-            resource,
-            why: "the request path contains invalid characters".to_owned(),
-        });
-    }
+    let Ok(uri) = path.parse() else {
+        let why = "the request path contains invalid characters".to_owned();
+        return Err(ClientError::InvalidResponse { host, resource, why });
+    };
     let connection = dialer.dial(timeouts.connect).await?;
     let read_timeout = (wait == ReadTimeout::Enabled).then_some(timeouts.read);
-    let Some(result) = with_timeout(read_timeout, response::get(connection, path)).await else {
+    let Some(result) = with_timeout(read_timeout, response::get(connection, uri)).await else {
         return Err(ClientError::Timeout { host, resource, after: timeouts.read });
     };
-    let (head, stream) = result.map_err(|cause| ClientError::from_http(&host, path, cause))?;
+    let (head, stream) = result.map_err(|cause| ClientError::from_http(&host, path, cause.into()))?;
     Ok(Response { head, body: ResponseBody { stream, read_timeout, host, resource } })
 }
 
@@ -327,7 +324,7 @@ async fn with_timeout<T>(limit: Option<Duration>, future: impl Future<Output = T
 
 /// A response from the container engine.
 pub struct Response {
-    head: Head,
+    head: Parts,
     /// The response body.
     pub body: ResponseBody,
 }
@@ -335,12 +332,16 @@ pub struct Response {
 impl Response {
     /// The HTTP status.
     pub fn status(&self) -> u16 {
-        self.head.status
+        self.head.status.as_u16()
+    }
+
+    fn header(&self, name: &str) -> Option<&str> {
+        self.head.headers.get(name)?.to_str().ok()
     }
 
     /// The second in which the engine answered, by its own clock.
     pub fn date(&self) -> Option<crate::event::Nanos> {
-        chrono::DateTime::parse_from_rfc2822(self.head.date.as_deref()?).ok()?.timestamp_nanos_opt()
+        chrono::DateTime::parse_from_rfc2822(self.header("date")?).ok()?.timestamp_nanos_opt()
     }
 
     /// Turns a non-2xx response into the matching error, with the engine's message.
@@ -396,13 +397,13 @@ impl ResponseBody {
         }
     }
 
-    /// Whether recent throughput is high enough that polling is cheaper than a wakeup per chunk.
+    /// Whether recent throughput is high, so that more data is likely to follow at once.
     pub fn is_high_volume(&self) -> bool {
         self.stream.is_high_volume
     }
 
     /// Appends data to `out` until `time` has passed or `out` holds `limit` bytes. Returns `false` at the end of the
-    /// body. Not cancel safe: cancelling makes the body unreadable.
+    /// body. Cancel safe.
     pub async fn read_coalesced(
         &mut self,
         out: &mut Vec<u8>,

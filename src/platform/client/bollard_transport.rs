@@ -6,19 +6,14 @@ use std::sync::Mutex;
 use bollard::errors::Error;
 use bollard::{BollardRequest, Docker};
 use hyper::header::{HOST, HeaderValue};
-use hyper_util::rt::TokioIo;
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 
-use super::connect::EngineConnection;
+use super::connect::{Socket, handshake};
 use super::{Client, ClientError};
 use crate::net::tasks;
 use crate::telemetry::error_chain;
 
 /// bollard buffers responses without a limit, so the connection ends after this many bytes.
 const MAX_RESPONSE_BYTES: u64 = 4 << 20;
-
-trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Socket for S {}
 
 impl Client {
     /// Makes one request with bollard. `path` names it in errors.
@@ -59,11 +54,7 @@ impl Client {
         body: Option<String>,
         request: impl AsyncFnOnce(Docker) -> Result<T, Error>,
     ) -> Result<T, ClientError> {
-        let socket: Box<dyn Socket> = match self.inner.dialer.dial(self.timeouts.connect).await? {
-            EngineConnection::Unix(stream) => Box::new(stream),
-            EngineConnection::Tcp(stream) => Box::new(stream),
-            EngineConnection::Tls(stream) => stream,
-        };
+        let socket = self.inner.dialer.dial(self.timeouts.connect).await?;
         let result = async { request(self.bollard_over(socket, limit, body).await?).await }.await;
         let (host, resource) = (self.address().to_string(), path.to_owned());
         result.map_err(|error| match error {
@@ -85,9 +76,7 @@ impl Client {
         limit: u64,
         body: Option<String>,
     ) -> Result<Docker, Error> {
-        let (reader, writer) = tokio::io::split(socket);
-        let socket = TokioIo::new(tokio::io::join(reader.take(limit), writer));
-        let (sender, connection) = hyper::client::conn::http1::handshake(socket).await?;
+        let (sender, connection) = handshake(socket, limit).await?;
         // The task ends when the sender and the response are dropped.
         tasks::spawn(connection.with_upgrades());
         let (sender, api) = (Mutex::new(sender), self.api());

@@ -1,91 +1,44 @@
 //! Opening connections: unix socket, TCP, TLS.
 
-use std::io::{self, Read as _};
+use std::io;
 use std::path::Path;
-use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
+use hyper::body::Body;
+use hyper::client::conn::http1::{Builder, Connection, SendRequest};
+use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls::pki_types::{CertificateDer, ServerName};
-use tokio::io::{AsyncRead as _, AsyncWriteExt as _, ReadBuf};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, Join, ReadHalf, Take, WriteHalf};
 use tokio::net::{TcpStream, UnixStream};
 use tokio_rustls::TlsConnector;
-use tokio_rustls::client::TlsStream;
 
 use super::super::address::{Address, TlsFiles};
 use super::{ClientError, ssh};
 use crate::net::private_key::parse_private_key;
 use crate::net::tls::{ServerVerifier, parse_certificates};
 
+/// The most bytes per socket read, and the size limit for a response's headers. An idle connection keeps its buffer.
+const MAX_BUFFER_BYTES: usize = 32 << 10;
+
 /// A connection to an engine.
-pub(super) enum EngineConnection {
-    Unix(UnixStream),
-    Tcp(TcpStream),
-    Tls(Box<TlsStream<TcpStream>>),
-}
+pub(super) trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Socket for S {}
 
-/// A socket that is not registered with tokio. Reads never block.
-pub(super) enum PolledSocket {
-    Unix(std::os::unix::net::UnixStream),
-    Tcp(std::net::TcpStream),
-}
+type LimitedSocket = TokioIo<Join<Take<ReadHalf<Box<dyn Socket>>>, WriteHalf<Box<dyn Socket>>>>;
 
-impl EngineConnection {
-    /// Reads once into `buffer`; returns 0 at EOF.
-    pub(super) fn poll_read(&mut self, cx: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<usize>> {
-        let mut read = ReadBuf::new(buffer);
-        let polled = match self {
-            EngineConnection::Unix(stream) => Pin::new(stream).poll_read(cx, &mut read),
-            EngineConnection::Tcp(stream) => Pin::new(stream).poll_read(cx, &mut read),
-            EngineConnection::Tls(stream) => Pin::new(stream).poll_read(cx, &mut read),
-        };
-        polled.map_ok(|()| read.filled().len())
-    }
-
-    pub(super) async fn write_all(&mut self, bytes: &[u8]) -> io::Result<()> {
-        match self {
-            EngineConnection::Unix(stream) => stream.write_all(bytes).await,
-            EngineConnection::Tcp(stream) => stream.write_all(bytes).await,
-            EngineConnection::Tls(stream) => {
-                stream.write_all(bytes).await?;
-                stream.flush().await
-            }
-        }
-    }
-
-    /// Deregisters the socket from tokio. A TLS connection is returned unchanged as `Err`.
-    pub(super) fn into_socket(self) -> Result<io::Result<PolledSocket>, EngineConnection> {
-        match self {
-            EngineConnection::Unix(stream) => Ok(stream.into_std().map(PolledSocket::Unix)),
-            EngineConnection::Tcp(stream) => Ok(stream.into_std().map(PolledSocket::Tcp)),
-            EngineConnection::Tls(_) => Err(self),
-        }
-    }
-}
-
-impl PolledSocket {
-    /// Appends up to `limit` available bytes to `out`. Returns `false` at EOF.
-    pub(super) fn read(&mut self, out: &mut Vec<u8>, limit: usize) -> io::Result<bool> {
-        let read = match self {
-            PolledSocket::Unix(stream) => stream.take(limit as u64).read_to_end(out),
-            PolledSocket::Tcp(stream) => stream.take(limit as u64).read_to_end(out),
-        };
-        match read {
-            Ok(length) => Ok(length == limit),
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(true),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Registers the socket with tokio again.
-    pub(super) fn into_connection(self) -> io::Result<EngineConnection> {
-        match self {
-            PolledSocket::Unix(stream) => UnixStream::from_std(stream).map(EngineConnection::Unix),
-            PolledSocket::Tcp(stream) => TcpStream::from_std(stream).map(EngineConnection::Tcp),
-        }
-    }
+/// Starts HTTP on a socket, which ends after `limit` received bytes.
+pub(super) async fn handshake<B>(
+    socket: Box<dyn Socket>,
+    limit: u64,
+) -> hyper::Result<(SendRequest<B>, Connection<LimitedSocket, B>)>
+where
+    B: Body<Data: Send, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + 'static,
+{
+    let (reader, writer) = tokio::io::split(socket);
+    let socket = TokioIo::new(tokio::io::join(reader.take(limit), writer));
+    Builder::new().max_buf_size(MAX_BUFFER_BYTES).handshake(socket).await
 }
 
 /// Opens connections to one address.
@@ -116,7 +69,7 @@ impl Dialer {
     }
 
     /// Opens a connection, timing out after `limit`.
-    pub(super) async fn dial(&self, limit: Duration) -> Result<EngineConnection, ClientError> {
+    pub(super) async fn dial(&self, limit: Duration) -> Result<Box<dyn Socket>, ClientError> {
         let limit =
             if matches!(self.address, Address::Ssh(_)) { limit.max(ssh::LOGIN_TIMEOUT) } else { limit };
         let opened = tokio::time::timeout(limit, self.open()).await;
@@ -125,15 +78,15 @@ impl Dialer {
             .map_err(|cause| ClientError::Unreachable { host: self.address.to_string(), cause })
     }
 
-    async fn open(&self) -> io::Result<EngineConnection> {
+    async fn open(&self) -> io::Result<Box<dyn Socket>> {
         match &self.address {
-            Address::Unix(path) => Ok(EngineConnection::Unix(UnixStream::connect(path).await?)),
-            Address::Ssh(address) => Ok(EngineConnection::Unix(ssh::connect(address).await?)),
-            Address::Tcp { host, port } => Ok(EngineConnection::Tcp(tcp(host, *port).await?)),
+            Address::Unix(path) => Ok(Box::new(UnixStream::connect(path).await?)),
+            Address::Ssh(address) => Ok(Box::new(ssh::connect(address).await?)),
+            Address::Tcp { host, port } => Ok(Box::new(tcp(host, *port).await?)),
             Address::Tls { host, port, .. } => {
                 let stream = tcp(host, *port).await?;
                 let (connector, name) = self.tls.as_ref().expect("a TLS address has a connector");
-                Ok(EngineConnection::Tls(Box::new(connector.connect(name.clone(), stream).await?)))
+                Ok(Box::new(connector.connect(name.clone(), stream).await?))
             }
         }
     }

@@ -1,10 +1,13 @@
 //! Errors of the container engine client.
 
+use std::error::Error as _;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use super::ApiVersion;
 use crate::net::tls::{TlsSettingNames, explain};
+use crate::telemetry::error_chain;
 
 /// The settings that remedies for TLS errors name.
 pub(crate) const ENGINE_TLS: TlsSettingNames = TlsSettingNames {
@@ -147,16 +150,21 @@ impl ClientError {
         }
     }
 
-    pub(super) fn from_http(host: &str, resource: &str, cause: io::Error) -> ClientError {
+    pub(super) fn from_http(host: &str, resource: &str, cause: Arc<hyper::Error>) -> ClientError {
         let (host, resource) = (host.to_owned(), resource.to_owned());
         // With TLS 1.3, a refused client certificate fails the first read, not the handshake.
         if let Some(why) = explain(&cause, ENGINE_TLS) {
             return ClientError::Certificates { host, why };
         }
-        if cause.kind() == io::ErrorKind::InvalidData {
-            return ClientError::InvalidResponse { host, resource, why: format!("not valid HTTP ({cause})") };
+
+        // hyper reports an invalid chunk as an I/O error.
+        let kind = cause.source().and_then(|source| source.downcast_ref()).map(io::Error::kind);
+        if cause.is_parse() || matches!(kind, Some(io::ErrorKind::InvalidData | io::ErrorKind::InvalidInput))
+        {
+            let why = format!("not valid HTTP ({})", error_chain(&cause));
+            return ClientError::InvalidResponse { host, resource, why };
         }
-        ClientError::Disconnected { host, resource, cause }
+        ClientError::Disconnected { host, resource, cause: io::Error::other(cause) }
     }
 
     /// The engine's error message, if any.

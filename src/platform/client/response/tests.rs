@@ -2,9 +2,12 @@ use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixStream;
 
 use super::*;
+use crate::platform::ClientError;
+
+const CHUNKED: &str = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n";
 
 /// Responds to a request by writing `pieces` in order, then closes the connection.
-async fn respond_with(pieces: Vec<Vec<u8>>) -> io::Result<(Head, BodyStream)> {
+async fn respond_with(pieces: Vec<Vec<u8>>) -> hyper::Result<(Parts, BodyStream)> {
     let (ours, mut theirs) = UnixStream::pair().unwrap();
     ours.set_nonblocking(true).unwrap();
     std::thread::spawn(move || {
@@ -16,15 +19,15 @@ async fn respond_with(pieces: Vec<Vec<u8>>) -> io::Result<(Head, BodyStream)> {
             }
         }
     });
-    get(PolledSocket::Unix(ours).into_connection()?, "/x").await
+    get(Box::new(tokio::net::UnixStream::from_std(ours).unwrap()), Uri::from_static("/x")).await
 }
 
-async fn read_all(pieces: &[&str]) -> io::Result<(u16, String)> {
+async fn read_all(pieces: &[&str]) -> Result<(u16, String), Arc<hyper::Error>> {
     let (head, mut stream) =
         respond_with(pieces.iter().map(|piece| piece.as_bytes().to_vec()).collect()).await?;
     let mut text = Vec::new();
     while stream.read(&mut text).await? {}
-    Ok((head.status, String::from_utf8(text).unwrap()))
+    Ok((head.status.as_u16(), String::from_utf8(text).unwrap()))
 }
 
 #[tokio::test]
@@ -46,29 +49,58 @@ async fn framing_determines_end_of_body() {
 }
 
 #[tokio::test]
-async fn truncated_body_is_an_error() {
-    for (pieces, kind) in [
-        (&["HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nab"][..], ErrorKind::UnexpectedEof),
-        (&["HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nab\r\n"], ErrorKind::UnexpectedEof),
-        (&["HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nab!\r\n"], ErrorKind::InvalidData),
-        (&["HTTP/1.1 200 OK\r\nContent-Length: many\r\n\r\n"], ErrorKind::InvalidData),
-        (&["HTTP/1.1 200"], ErrorKind::UnexpectedEof),
-        (&["SSH-2.0-x\r\n"], ErrorKind::InvalidData),
+async fn truncated_and_invalid_responses_are_told_apart() {
+    for (pieces, message) in [
+        (&["HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nab"][..], "closed the connection"),
+        (&[CHUNKED, "2\r\nab\r\n"], "closed the connection"),
+        (&["HTTP/1.1 200"], "closed the connection"),
+        (&[], "closed the connection"),
+        (&[CHUNKED, "ab!\r\n"], "not valid HTTP"),
+        (&["HTTP/1.1 200 OK\r\nContent-Length: many\r\n\r\n"], "not valid HTTP"),
+        (&["SSH-2.0-x\r\n"], "not valid HTTP"),
     ] {
-        assert_eq!(read_all(pieces).await.unwrap_err().kind(), kind, "{pieces:?}");
+        let error = ClientError::from_http("engine", "/x", read_all(pieces).await.unwrap_err());
+        assert!(error.to_string().contains(message), "{pieces:?}: {error}");
     }
+}
+
+#[tokio::test]
+async fn body_that_is_cut_anywhere_yields_its_data_and_then_only_errors() {
+    let body = "2\r\nab\r\n3\r\nxyz\r\n0\r\n\r\n";
+    for length in 0..body.len() {
+        let sent = &body[..length];
+        let (_, mut stream) = respond_with(vec![format!("{CHUNKED}{sent}").into_bytes()]).await.unwrap();
+
+        let mut text = Vec::new();
+        while let Ok(has_more) = stream.read(&mut text).await {
+            assert!(has_more, "{sent:?}");
+        }
+        assert_eq!(text, Vec::from_iter(sent.bytes().filter(u8::is_ascii_lowercase)), "{sent:?}");
+
+        assert!(stream.read(&mut text).await.is_err(), "{sent:?}");
+        assert!(stream.read_coalesced(&mut text, 100, Duration::ZERO).await.is_err(), "{sent:?}");
+    }
+}
+
+#[tokio::test]
+async fn one_read_returns_all_chunks_that_have_arrived() {
+    let response = format!("{CHUNKED}{}0\r\n\r\n", "2\r\nab\r\n".repeat(500));
+    let (_, mut stream) = respond_with(vec![response.into_bytes()]).await.unwrap();
+
+    let mut text = Vec::new();
+    assert!(stream.read(&mut text).await.unwrap());
+    assert_eq!(text.len(), 1000);
 }
 
 #[tokio::test]
 async fn high_volume_body_is_complete_and_ordered() {
     let lines: Vec<String> = (0..40_000).map(|number| format!("line {number}\n")).collect();
-    let mut pieces = vec![b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n".to_vec()];
+    let mut pieces = vec![CHUNKED.as_bytes().to_vec()];
     pieces.extend(lines.iter().map(|line| format!("{:x}\r\n{line}\r\n", line.len()).into_bytes()));
     pieces.push(b"0\r\n\r\n".to_vec());
     let (_, mut stream) = respond_with(pieces).await.unwrap();
     let mut text = Vec::new();
     while stream.read(&mut text).await.unwrap() {
-        stream.is_high_volume = true;
         let limit = text.len() + (100 << 10);
         if !stream.read_coalesced(&mut text, limit, Duration::from_millis(8)).await.unwrap() {
             break;
