@@ -1,12 +1,9 @@
-//! Chooses the proxy for an API server as kubectl does.
-//!
-//! Go's rules differ from those of `kube` and of mcpp's other clients: an entry of `NO_PROXY` may have a port, a leading
-//! dot excludes the domain itself, and an entry that makes no sense is ignored.
+//! Chooses the proxy for an API server: from kubectl's settings, with the rules for `NO_PROXY` of mcpp's other clients.
 
 use hyper::Uri;
-use ipnet::IpNet;
+use hyper_util::client::proxy::matcher::Matcher;
 
-use crate::net::host::{is_loopback, parse_address};
+use crate::net::host::is_loopback;
 
 /// The proxy for `server`: the kubeconfig's, or else that of the environment, which `variable` reads.
 pub(super) fn choose(
@@ -21,15 +18,11 @@ pub(super) fn choose(
     let read = |name: &str| {
         [name, &name.to_lowercase()].into_iter().filter_map(&variable).find(|value| !value.trim().is_empty())
     };
-    let is_plain = server.scheme_str() == Some("http");
-    let host = server.host().unwrap_or_default().to_lowercase();
-    let port = server.port_u16().unwrap_or(if is_plain { 80 } else { 443 });
-    let exempt = read("NO_PROXY").unwrap_or_default().to_lowercase();
-    if is_loopback(&host) || exempt.split(',').any(|entry| covers(entry.trim(), &host, port)) {
+    if is_exempt(server, &read("NO_PROXY").unwrap_or_default()) {
         return Ok(None);
     }
 
-    let name = if is_plain { "HTTP_PROXY" } else { "HTTPS_PROXY" };
+    let name = if server.scheme_str() == Some("http") { "HTTP_PROXY" } else { "HTTPS_PROXY" };
     read(name).map(|url| parse(url.trim(), name)).transpose()
 }
 
@@ -39,21 +32,11 @@ fn parse(url: &str, setting: &str) -> Result<Uri, String> {
     format!("{scheme}{url}").parse().map_err(|_| format!("{setting} is no URL; write http://HOST:PORT"))
 }
 
-/// Whether an entry of `NO_PROXY` applies to a host's port.
-fn covers(entry: &str, host: &str, port: u16) -> bool {
-    let address = parse_address(host);
-    if let Some(network) = entry.parse::<IpNet>().ok().or(parse_address(entry).map(IpNet::from)) {
-        return address.is_some_and(|address| network.contains(&address));
-    }
-
-    let Ok(listed) = entry.parse::<Uri>() else { return false };
-    let Some(name) = listed.host() else { return entry == "*" };
-    let is_host = match name.strip_prefix("*.").or(name.strip_prefix('.')) {
-        Some(domain) => host.ends_with(&format!(".{domain}")),
-        None if address.is_some() => parse_address(name) == address,
-        None => host == name || host.ends_with(&format!(".{name}")),
-    };
-    is_host && listed.port_u16().is_none_or(|own| own == port)
+fn is_exempt(server: &Uri, no_proxy: &str) -> bool {
+    // The matcher's `*` covers only names. It gets a placeholder, because it would drop the password that `kube` needs.
+    let matcher = Matcher::builder().all("placeholder").no(no_proxy).build();
+    let has_wildcard = no_proxy.split(',').any(|entry| entry.trim() == "*");
+    has_wildcard || server.host().is_some_and(is_loopback) || matcher.intercept(server).is_none()
 }
 
 #[cfg(test)]
@@ -72,20 +55,18 @@ mod tests {
         choose(&server.parse().unwrap(), configured, variable).unwrap().map(|url| url.to_string())
     }
 
-    const DIRECT: [(&str, &str); 13] = [
+    const DIRECT: [(&str, &str); 11] = [
         ("https://127.0.0.2:6443", ""),
         ("https://[::1]:6443", ""),
         ("https://localhost", ""),
         ("http://api.example.com", ""),
         ("https://api.example.com", "*"),
         ("https://api.example.com", "Example.com"),
-        ("https://api.example.com", "*.example.com"),
-        ("https://api.example.com", ".example.com:443"),
-        ("https://api.example.com:6443", "https://api.example.com:6443"),
+        ("https://api.example.com:6443", ".example.com"),
+        ("https://10.1.2.3:6443", "*"),
         ("https://10.1.2.3:6443", "10.0.0.0/8"),
-        ("https://10.1.2.3:6443", "10.1.2.3:6443"),
+        ("https://10.1.2.3:6443", "10.1.2.3"),
         ("https://[fd00::1]:6443", "fd00:0::1"),
-        ("https://[fd00::1]:6443", "[fd00::1]:6443"),
     ];
 
     proptest! {
@@ -100,7 +81,6 @@ mod tests {
     #[test]
     fn similar_entries_exempt_nothing() {
         for (server, entry) in [
-            ("https://example.com", ".example.com"),
             ("https://example.com", "ample.com"),
             ("https://example.com", "example.com:6443"),
             ("https://example.com", ",,<local>,/,.,:443"),
