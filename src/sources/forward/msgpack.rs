@@ -1,10 +1,13 @@
-//! Reads MessagePack token by token, so that memory does not depend on the lengths that a client claims.
+//! Reads MessagePack token by token with `rmp`, so that memory does not depend on the lengths that a client claims.
+//!
+//! A tree of `rmpv` takes over 30 bytes for a value of one byte, and `rmp`'s `MessageLen` panics at an extension such as
+//! an event's time.
 
 use std::io::Write as _;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use rmp::Marker;
+use rmp::{Marker, decode};
 
 use crate::event::escape::escape_into;
 use crate::event::json::MAX_DEPTH;
@@ -39,57 +42,34 @@ impl Token<'_> {
 pub(super) struct Reader<'a>(pub &'a [u8]);
 
 impl<'a> Reader<'a> {
-    fn take(&mut self, length: u64) -> Option<&'a [u8]> {
-        self.0.split_off(..usize::try_from(length).ok()?)
-    }
-
-    fn unsigned(&mut self, size: u64) -> Option<u64> {
-        Some(self.take(size)?.iter().fold(0, |number, byte| number << 8 | u64::from(*byte)))
-    }
-
-    fn signed(&mut self, size: u64) -> Option<Token<'a>> {
-        let unused = 64 - 8 * size;
-        Some(Token::Int(((self.unsigned(size)? << unused).cast_signed() >> unused).into()))
-    }
-
-    fn bytes(&mut self, size: u64) -> Option<Token<'a>> {
-        let length = self.unsigned(size)?;
-        self.take(length).map(Token::Bytes)
-    }
-
-    fn extension(&mut self, length: u64) -> Option<Token<'a>> {
-        Some(Token::Extension(self.take(1)?[0].cast_signed(), self.take(length)?))
+    fn take(&mut self, length: usize) -> Option<&'a [u8]> {
+        self.0.split_off(..length)
     }
 
     pub fn token(&mut self) -> Option<Token<'a>> {
-        let byte = self.take(1)?[0];
-        // In each family of markers, the size doubles from one to the next.
-        let size = |first: Marker| 1 << (byte - first.to_u8());
-        match Marker::from_u8(byte) {
-            Marker::Null | Marker::Reserved => Some(Token::Nil),
-            marker @ (Marker::True | Marker::False) => Some(Token::Bool(marker == Marker::True)),
-            Marker::FixPos(number) => Some(Token::Int(number.into())),
-            Marker::FixNeg(number) => Some(Token::Int(number.into())),
-            Marker::U8 | Marker::U16 | Marker::U32 | Marker::U64 => {
-                Some(Token::Int(self.unsigned(size(Marker::U8))?.into()))
+        use Marker::*;
+        let bytes = &mut self.0;
+        match Marker::from_u8(*bytes.first()?) {
+            Null | Reserved => self.take(1).map(|_| Token::Nil),
+            True | False => decode::read_bool(bytes).ok().map(Token::Bool),
+            FixPos(_) | FixNeg(_) | U8 | U16 | U32 | U64 | I8 | I16 | I32 | I64 => {
+                decode::read_int(bytes).ok().map(Token::Int)
             }
-            Marker::I8 | Marker::I16 | Marker::I32 | Marker::I64 => self.signed(size(Marker::I8)),
-            Marker::F32 => Some(Token::Float(f32::from_bits(self.unsigned(4)? as u32).into())),
-            Marker::F64 => Some(Token::Float(f64::from_bits(self.unsigned(8)?))),
-            Marker::FixStr(length) => self.take(length.into()).map(Token::Bytes),
-            Marker::Str8 | Marker::Str16 | Marker::Str32 => self.bytes(size(Marker::Str8)),
-            Marker::Bin8 | Marker::Bin16 | Marker::Bin32 => self.bytes(size(Marker::Bin8)),
-            Marker::FixArray(length) => Some(Token::Array(length.into())),
-            Marker::Array16 | Marker::Array32 => {
-                Some(Token::Array(self.unsigned(2 * size(Marker::Array16))? as u32))
+            F32 => Some(Token::Float(decode::read_f32(bytes).ok()?.into())),
+            F64 => decode::read_f64(bytes).ok().map(Token::Float),
+            FixArray(_) | Array16 | Array32 => decode::read_array_len(bytes).ok().map(Token::Array),
+            FixMap(_) | Map16 | Map32 => decode::read_map_len(bytes).ok().map(Token::Map),
+            FixStr(_) | Str8 | Str16 | Str32 => {
+                let length = decode::read_str_len(bytes).ok()?;
+                self.take(length as usize).map(Token::Bytes)
             }
-            Marker::FixMap(length) => Some(Token::Map(length.into())),
-            Marker::Map16 | Marker::Map32 => Some(Token::Map(self.unsigned(2 * size(Marker::Map16))? as u32)),
-            Marker::FixExt1 | Marker::FixExt2 | Marker::FixExt4 | Marker::FixExt8 | Marker::FixExt16 => {
-                self.extension(size(Marker::FixExt1))
+            Bin8 | Bin16 | Bin32 => {
+                let length = decode::read_bin_len(bytes).ok()?;
+                self.take(length as usize).map(Token::Bytes)
             }
-            Marker::Ext8 | Marker::Ext16 | Marker::Ext32 => {
-                self.unsigned(size(Marker::Ext8)).and_then(|length| self.extension(length))
+            FixExt1 | FixExt2 | FixExt4 | FixExt8 | FixExt16 | Ext8 | Ext16 | Ext32 => {
+                let header = decode::read_ext_meta(bytes).ok()?;
+                Some(Token::Extension(header.typeid, self.take(header.size as usize)?))
             }
         }
     }
@@ -102,7 +82,7 @@ impl<'a> Reader<'a> {
     /// Passes one value with its members, and returns a reader of it.
     pub fn value(&mut self) -> Option<Reader<'a>> {
         let length = Framer::default().length(self.0)?;
-        self.take(length as u64).map(Reader)
+        self.take(length).map(Reader)
     }
 
     /// Appends one value as JSON. Returns `false` if it was nested so deeply that a part became `null`.

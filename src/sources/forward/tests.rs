@@ -138,6 +138,38 @@ fn unusual_entries_are_kept_and_broken_messages_refused() {
     }
 }
 
+#[test]
+fn encodings_that_mcpp_does_not_write_are_read() {
+    for (bytes, token) in [
+        (&[0xc1][..], Nil),
+        (&[0xca, 0x3f, 0xc0, 0, 0], Float(1.5)),
+        (&[0xd3, 0, 0, 0, 0, 0, 0, 0, 7], Int(7)),
+        (&[0xc4, 1, 0xff], Bytes(b"\xff")),
+        (&[0xc6, 0, 0, 0, 1, b'a'], Bytes(b"a")),
+        (&[0xdb, 0, 0, 0, 1, 0xff], Bytes(b"\xff")),
+        (&[0xc7, 1, 0xff, b'a'], Extension(-1, b"a")),
+        (&[0xc9, 0, 0, 0, 1, 0, b'a'], Extension(0, b"a")),
+        (&[0xdf, 0, 0, 0, 0], Map(0)),
+    ] {
+        assert_eq!(Reader(bytes).token(), Some(token), "{bytes:x?}");
+        let mut framer = Framer::default();
+        assert_eq!(
+            (0..=bytes.len()).find_map(|end| framer.length(&bytes[..end])),
+            Some(bytes.len()),
+            "{bytes:x?}"
+        );
+    }
+}
+
+#[test]
+fn a_forged_length_is_an_incomplete_value() {
+    for marker in [0xc6, 0xc9, 0xdb, 0xdd, 0xdf] {
+        let bytes = [marker, 0xff, 0xff, 0xff, 0xff, 0, 0];
+        assert_eq!(Framer::default().length(&bytes), None, "{marker:x}");
+        assert_eq!(Reader(&bytes).write_json(0, &mut Vec::new()), None, "{marker:x}");
+    }
+}
+
 proptest! {
     #[test]
     fn values_are_framed_and_written_as_json(value in prop_oneof![
