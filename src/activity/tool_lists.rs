@@ -10,7 +10,6 @@ use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::net::otlp::to_hex;
 use crate::sorting::SharedSort as _;
 
 /// The members of a tool that its fingerprint covers.
@@ -30,7 +29,7 @@ pub fn estimated_tokens(bytes: u64) -> u64 {
 
 /// 128 bits, because a server that could construct a collision would change its tools unnoticed.
 fn fingerprint(bytes: &[u8]) -> String {
-    to_hex(&digest(&SHA256, bytes).as_ref()[..16])
+    hex::encode(&digest(&SHA256, bytes).as_ref()[..16])
 }
 
 /// Sorts the keys, and a schema's `required` and `enum`, which some servers keep in a set.

@@ -28,7 +28,7 @@ use tar::Builder;
 use super::manifest::Manifest;
 pub use entry::SectionSummary;
 pub(super) use entry::{FileEntry, HOLE_SIZE};
-use entry::{SectionCheck, TreeFingerprint, for_each_entry, invalid, to_hex};
+use entry::{SectionCheck, TreeFingerprint, for_each_entry, invalid};
 
 const MANIFEST: &str = "manifest.json";
 const CHECKSUMS: &str = "checksums.json";
@@ -77,7 +77,7 @@ impl ArchiveWriter {
         let mut tar =
             Builder::new(BufWriter::with_capacity(BUFFER_SIZE, GzEncoder::new(file, Compression::new(2))));
         FileEntry::private_file(json.len()).write(&mut tar, MANIFEST.as_ref(), json.as_slice())?;
-        Ok(ArchiveWriter { tar, checksums: [(MANIFEST.into(), to_hex(digest(&SHA256, &json)))].into() })
+        Ok(ArchiveWriter { tar, checksums: [(MANIFEST.into(), hex::encode(digest(&SHA256, &json)))].into() })
     }
 
     /// Appends the next section from a tar archive whose entries are `root` and the paths below it.
@@ -325,7 +325,7 @@ impl Scan {
         let Some(manifest) = &self.manifest else {
             let json = read_json(&entry, MANIFEST, content)?.ok_or_else(foreign)?;
             self.manifest = Some(Manifest::parse(&json).map_err(|why| io::Error::other(Verdict(why)))?);
-            self.checksums.insert(MANIFEST.into(), to_hex(digest(&SHA256, &json)));
+            self.checksums.insert(MANIFEST.into(), hex::encode(digest(&SHA256, &json)));
             return Ok(());
         };
         let count = manifest.sections.len();

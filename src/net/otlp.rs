@@ -87,15 +87,3 @@ pub fn level(severity: i32) -> Option<Level> {
 pub fn otlp_name(field: Field) -> &'static str {
     field.known().map_or("", |known| known.otlp)
 }
-
-/// Bytes as hexadecimal digits.
-pub fn to_hex(bytes: &[u8]) -> String {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
-}
-
-/// Parses pairs of hexadecimal digits.
-pub fn parse_hex(digits: &[u8]) -> Option<Vec<u8>> {
-    let digit = |byte: &u8| char::from(*byte).to_digit(16);
-    digits.chunks(2).map(|two| Some((digit(&two[0])? * 16 + digit(two.get(1)?)?) as u8)).collect()
-}

@@ -17,7 +17,6 @@ use ring::digest::{SHA256, digest};
 
 use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, Event, Schema};
-use crate::net::otlp::to_hex;
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::aws::CONTENT_SHA256;
 use crate::output::http_client::{Compression, RequestBody};
@@ -124,7 +123,7 @@ impl S3 {
     async fn put(&self, request: &Request) -> Result<SinkResponse, RequestError> {
         let body = request.body().to_bytes();
         let hash = digest(&SHA256, &body);
-        let digits = to_hex(hash.as_ref());
+        let digits = hex::encode(hash);
         let (extension, content_type) = match self.compression {
             Compression::None => ("", "application/x-ndjson"),
             Compression::Gzip => (".gz", "application/gzip"),

@@ -6,7 +6,7 @@ use std::io::{self, Read, Write};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Component, Path, PathBuf};
 
-use ring::digest::{Context, Digest, SHA256};
+use ring::digest::{Context, SHA256};
 use tar::{Builder, EntryType, Header};
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
@@ -34,10 +34,6 @@ const MAX_SPARSE_FILES: usize = 1024;
 
 pub(super) fn invalid(why: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, why.into())
-}
-
-pub(super) fn to_hex(digest: Digest) -> String {
-    digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// What a backup keeps of a file, apart from its content.
@@ -300,7 +296,7 @@ impl SectionCheck {
 
     /// Returns the extent, the checksum and the sparse files.
     pub fn finish(self) -> (SectionSummary, String, BTreeSet<PathBuf>) {
-        (self.summary, to_hex(self.hash.finish()), self.sparse_files)
+        (self.summary, hex::encode(self.hash.finish()), self.sparse_files)
     }
 }
 

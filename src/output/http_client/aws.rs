@@ -21,7 +21,6 @@ use super::settings::{AwsSettings, ConnectionSettings};
 use crate::config::http_defaults::body_excerpt;
 use crate::config::{Diags, Settings};
 use crate::event::SECOND;
-use crate::net::otlp::to_hex;
 use crate::telemetry::error_chain;
 
 mod context;
@@ -152,7 +151,7 @@ impl AwsSigner {
                 bytes = (&mut *body).collect().await.map_err(|error| failed(&error))?.to_bytes();
                 *body = bytes.clone().into();
             }
-            signed = signed.header(CONTENT_SHA256, to_hex(digest(&SHA256, &bytes).as_ref()));
+            signed = signed.header(CONTENT_SHA256, hex::encode(digest(&SHA256, &bytes)));
         }
         let (mut head, ()) = signed.body(()).map_err(|error| failed(&error))?.into_parts();
         let mode = if service == "s3" { PercentEncodingMode::Single } else { PercentEncodingMode::Double };

@@ -12,7 +12,7 @@ use opentelemetry_proto::tonic::resource::v1::Resource;
 use prost::Message as _;
 
 use crate::event::{Event, Field, NO_TIME, Value, time};
-use crate::net::otlp::{self, otlp_name};
+use crate::net::otlp::otlp_name;
 use crate::output::memo::Memo;
 use crate::sorting::IntoMap as _;
 use crate::text::event_fields;
@@ -132,8 +132,10 @@ pub fn resource(event: &Event<'_>, extra: &[(String, Template)]) -> Resource {
 
 /// Parses exactly `count` bytes from hex digits. All zeros is invalid unless `count` is 1.
 pub fn parse_hex(digits: &[u8], count: usize) -> Option<Vec<u8>> {
-    let bytes = Some(digits).filter(|digits| digits.len() == 2 * count).and_then(otlp::parse_hex);
-    bytes.filter(|bytes| count == 1 || bytes.iter().any(|byte| *byte != 0))
+    if digits.len() != 2 * count {
+        return None;
+    }
+    hex::decode(digits).ok().filter(|bytes| count == 1 || bytes.iter().any(|byte| *byte != 0))
 }
 
 /// Converts a value; `None` if it is missing.

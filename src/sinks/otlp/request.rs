@@ -15,7 +15,7 @@ use serde_json::{Map, Value as Json};
 
 use crate::event::field::KNOWN;
 use crate::event::{Field, time};
-use crate::net::otlp::{self, to_hex};
+use crate::net::otlp;
 use crate::output::network_sink::{Request, RequestFrame};
 use crate::output::protobuf::{begin_field, field_len, write_field};
 
@@ -129,8 +129,8 @@ pub fn span_dead_letter_json<'a>(piece: &RequestFrame<'a>) -> Cow<'a, [u8]> {
     }
     let took = span.end_time_unix_nano.saturating_sub(span.start_time_unix_nano);
     event.insert("tool_duration_ms".to_owned(), (took as f64 / 1e6).into());
-    event.insert("trace_id".to_owned(), to_hex(&span.trace_id).into());
-    event.insert("span_id".to_owned(), to_hex(&span.span_id).into());
+    event.insert("trace_id".to_owned(), hex::encode(&span.trace_id).into());
+    event.insert("span_id".to_owned(), hex::encode(&span.span_id).into());
     Cow::Owned(Json::Object(event).to_string().into_bytes())
 }
 
@@ -171,7 +171,7 @@ pub fn log_dead_letter_json<'a>(piece: &RequestFrame<'a>) -> Cow<'a, [u8]> {
     }
     for (name, bytes) in [("trace_id", &record.trace_id), ("span_id", &record.span_id)] {
         if !bytes.is_empty() {
-            set(name, to_hex(bytes).into());
+            set(name, hex::encode(bytes).into());
         }
     }
     Cow::Owned(Json::Object(event).to_string().into_bytes())

@@ -10,7 +10,7 @@ use serde::{Serialize, Serializer};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use crate::event::{Event, Field, NO_TIME, Nanos, RowFlags, Value};
-use crate::net::otlp::{otlp_name, to_hex};
+use crate::net::otlp::otlp_name;
 use crate::text::event_fields;
 use crate::text::template::write_value;
 
@@ -121,7 +121,7 @@ pub struct ScopeSpans {
 }
 
 fn digits<S: Serializer>(bytes: &[u8], to: S) -> Result<S::Ok, S::Error> {
-    to.serialize_str(&to_hex(bytes))
+    to.serialize_str(&hex::encode(bytes))
 }
 
 fn decimal<S: Serializer>(number: &u64, to: S) -> Result<S::Ok, S::Error> {

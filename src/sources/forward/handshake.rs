@@ -56,7 +56,6 @@ impl<'a> Handshake<'a> {
     }
 
     fn sign(&self, salt: &[u8], name: &[u8]) -> String {
-        let hash = digest(&SHA512, &[salt, name, &self.nonce, self.key.as_bytes()].concat());
-        hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(digest(&SHA512, &[salt, name, &self.nonce, self.key.as_bytes()].concat()))
     }
 }

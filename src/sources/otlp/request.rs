@@ -16,7 +16,7 @@ use super::wire::{FieldName, RequestError, WireValue};
 use crate::event::escape::escape_into;
 use crate::event::{EventId, Level, span_fields};
 use crate::input::receiver::BodyLines;
-use crate::net::otlp::{self, Signal, to_hex};
+use crate::net::otlp::{self, Signal};
 
 /// Maximum nesting of lists and maps in a value.
 const MAX_DEPTH: usize = 24;
@@ -112,8 +112,8 @@ impl LineWriter {
         self.open("fields", b'{');
         self.attributes(record, (6, "attributes"), MAX_DEPTH)?;
         self.text("event.name", &event_name);
-        self.text(span_fields::TRACE_ID, to_hex(&trace_id.id(16)?).as_bytes());
-        self.text(span_fields::SPAN_ID, to_hex(&span_id.id(8)?).as_bytes());
+        self.text(span_fields::TRACE_ID, hex::encode(trace_id.id(16)?).as_bytes());
+        self.text(span_fields::SPAN_ID, hex::encode(span_id.id(8)?).as_bytes());
         self.out.push(b'}');
         Ok(())
     }
@@ -142,9 +142,9 @@ impl LineWriter {
         self.text("message", &name.text()?);
         self.open("fields", b'{');
         self.attributes(span, (9, "attributes"), MAX_DEPTH)?;
-        self.text(span_fields::TRACE_ID, to_hex(&trace_id).as_bytes());
-        self.text(span_fields::SPAN_ID, to_hex(&span_id).as_bytes());
-        self.text(span_fields::PARENT_ID, to_hex(&parent.id(8)?).as_bytes());
+        self.text(span_fields::TRACE_ID, hex::encode(&trace_id).as_bytes());
+        self.text(span_fields::SPAN_ID, hex::encode(&span_id).as_bytes());
+        self.text(span_fields::PARENT_ID, hex::encode(parent.id(8)?).as_bytes());
         if flags.integer()? & PARENT_IS_REMOTE != 0 {
             self.literal(span_fields::REMOTE_PARENT, true);
         }

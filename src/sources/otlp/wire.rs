@@ -11,7 +11,6 @@ use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 
 use crate::event::escape::unescape_into;
 use crate::event::json;
-use crate::net::otlp::parse_hex;
 
 /// A field's protobuf number and JSON name.
 pub(super) type FieldName = (u64, &'static str);
@@ -174,7 +173,7 @@ impl<'a> WireValue<'a> {
     pub(super) fn id(self, len: usize) -> Result<Vec<u8>, RequestError> {
         let text = self.text()?;
         let id = match self.data {
-            WireData::Json(_) if text.len() == 2 * len => parse_hex(&text),
+            WireData::Json(_) if text.len() == 2 * len => hex::decode(&text).ok(),
             _ => self.bytes().ok().map(Cow::into_owned),
         };
         let id = id.filter(|id| id.is_empty() || id.len() == len);

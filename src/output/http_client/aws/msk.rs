@@ -11,7 +11,6 @@ use ring::hmac;
 use super::{AwsSigner, scope_of_host};
 use crate::event::{SECOND, unix_now};
 use crate::lexer::percent::percent_encode;
-use crate::net::otlp::to_hex;
 use crate::output::http_client::expiring::Issued;
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
@@ -45,7 +44,8 @@ impl AwsSigner {
         let key = scope
             .split('/')
             .fold(format!("AWS4{}", credential.secret_access_key).into_bytes(), |key, part| sign(&key, part));
-        let signature = to_hex(&sign(&key, &format!("{ALGORITHM}\n{time}\n{scope}\n{}", sha256(&request))));
+        let signature =
+            hex::encode(sign(&key, &format!("{ALGORITHM}\n{time}\n{scope}\n{}", sha256(&request))));
 
         let url = format!("https://{host}/?{query}&X-Amz-Signature={signature}&User-Agent=mcpp");
         let end = expires_at.unwrap_or(i64::MAX).min(now + LIFETIME_SECONDS * SECOND);
@@ -54,7 +54,7 @@ impl AwsSigner {
 }
 
 fn sha256(text: &str) -> String {
-    to_hex(digest(&SHA256, text.as_bytes()).as_ref())
+    hex::encode(digest(&SHA256, text.as_bytes()))
 }
 
 fn sign(key: &[u8], text: &str) -> Vec<u8> {
