@@ -643,15 +643,7 @@ impl McpSession {
         };
         self.confirm(&hello).await?;
         let tools = self.list_pages(true).await?;
-        let (server, protocol) = (hello.server_info, hello.protocol_version);
-        Ok(ToolListing {
-            tools,
-            violation: self.violation.take(),
-            server,
-            protocol,
-            took: begun.elapsed(),
-            endpoint: self.endpoint.clone(),
-        })
+        Ok(self.finish_listing(tools, hello.server_info, hello.protocol_version, begun))
     }
 
     async fn list_sessionless(&mut self, begun: Instant) -> Result<ToolListing, McpError> {
@@ -663,18 +655,7 @@ impl McpSession {
         }
 
         match listed {
-            Ok(tools) => {
-                let endpoint = self.endpoint.clone();
-                let server = ServerInfo::default();
-                Ok(ToolListing {
-                    tools,
-                    violation: self.violation.take(),
-                    server,
-                    protocol: String::new(),
-                    took: begun.elapsed(),
-                    endpoint,
-                })
-            }
+            Ok(tools) => Ok(self.finish_listing(tools, ServerInfo::default(), String::new(), begun)),
             Err(error) if error.is_about_session() => Err(McpError::NeedsSession),
             Err(refusal) if refusal.is_refused_request() => {
                 let listed = self.list_stateless(begun).await;
@@ -689,15 +670,25 @@ impl McpSession {
         let discovered: Option<DiscoverResult> = self.call("server/discover", json!({})).await.ok();
         let tools = self.list_pages(discovered.is_some()).await?;
         let server = discovered.and_then(|result| result.meta.server.or(result.server)).unwrap_or_default();
-        let protocol = STATELESS_REVISION.to_owned();
-        Ok(ToolListing {
+        Ok(self.finish_listing(tools, server, STATELESS_REVISION.to_owned(), begun))
+    }
+
+    fn finish_listing(
+        &mut self,
+        tools: Vec<ToolInfo>,
+        server: ServerInfo,
+        protocol: String,
+        begun: Instant,
+    ) -> ToolListing {
+        let violation = self.violation.take();
+        ToolListing {
             tools,
-            violation: self.violation.take(),
+            violation,
             server,
             protocol,
             took: begun.elapsed(),
             endpoint: self.endpoint.clone(),
-        })
+        }
     }
 
     /// Requests all pages of tools. If the peer `is_mcp_server`, an unknown method means that it has no tools.
