@@ -391,7 +391,7 @@ impl HttpResponse {
 }
 
 /// Offset of the URL's path, or the URL's length if it has none.
-fn path_start(url: &str) -> usize {
+pub(crate) fn path_start(url: &str) -> usize {
     let host = url.find("://").map_or(0, |at| at + 3);
     url[host..].find('/').map_or(url.len(), |path| host + path)
 }

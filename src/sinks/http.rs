@@ -21,7 +21,7 @@ use crate::event::{BoxFuture, Event, Field, FieldDemand, MINUTE, Nanos, Schema, 
 use crate::output::delivery::DeliveryOptions;
 use crate::output::http_client::{
     Compression, ConnectionSettings, EndpointAddress, HttpClient, HttpResponse, RequestBody,
-    SHORT_RESPONSE_LIMIT,
+    SHORT_RESPONSE_LIMIT, path_start,
 };
 use crate::output::network_sink::{NetworkSink, Request, RequestError, SinkResponse};
 use crate::output::shared_parts::PartFields;
@@ -252,9 +252,7 @@ fn read_url(
     if let Some(constant) = template.as_constant() {
         return EndpointAddress::parse(constant, range, diags);
     }
-    let host = text.find("://").map_or(0, |at| at + 3);
-    let path = text[host..].find('/').map_or(text.len(), |at| host + at);
-    let (before, after) = text.split_at(path);
+    let (before, after) = text.split_at(path_start(text));
     if before.contains(['{', '}', '@']) {
         let message = "a URL template can have fields only after the host and cannot contain credentials";
         let help = Some("use auth: for user and password".to_owned());
