@@ -9,6 +9,7 @@ pub mod client_entry;
 pub mod controls;
 pub mod csv;
 pub mod date_order;
+pub mod encoding;
 pub mod escape;
 pub mod export_line;
 pub mod ip_address;
@@ -26,7 +27,6 @@ pub mod short_text;
 pub mod sse;
 pub mod timestamp;
 pub mod traceback;
-pub mod windows_1252;
 pub(crate) mod zone_name;
 
 /// Settings for property tests that try the same cases on every run.

@@ -25,9 +25,9 @@ const OWN_INPUT_FLAGS: [(&str, &str); 10] = [
     ("analyze query", "file"),
     ("query", "where"),
     ("doctor", "fix detailed"),
-    ("dashboard", "file desktop since until as timezone date-order no-unwrap no-seek"),
+    ("dashboard", "file desktop since until as timezone date-order encoding no-unwrap no-seek"),
     ("dashboard", "message-field time-field level-field server-field"),
-    ("doctor metrics test", "until where utc zone as timezone date-order no-unwrap threads quiet"),
+    ("doctor metrics test", "until where utc zone as timezone date-order encoding no-unwrap threads quiet"),
     ("metrics test", "file desktop"),
     ("test", "since all label project"),
     (

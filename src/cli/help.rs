@@ -30,7 +30,7 @@ const HEADINGS: [(&str, &str, &str); 17] = [
     (
         "logs analyze query doctor metrics test",
         "Input",
-        "file follow since until tail events as timezone date-order no-unwrap message-field time-field level-field \
+        "file follow since until tail events as timezone date-order encoding no-unwrap message-field time-field level-field \
          server-field threads strict",
     ),
     ("analyze query doctor metrics test", "Input", "desktop where redact"),
@@ -52,7 +52,7 @@ const HEADINGS: [(&str, &str, &str); 17] = [
     (
         "dashboard",
         "Files",
-        "file desktop since until as timezone date-order no-unwrap no-seek message-field time-field level-field server-field",
+        "file desktop since until as timezone date-order encoding no-unwrap no-seek message-field time-field level-field server-field",
     ),
     ("stop start restart", "Selection", "template"),
     ("", "Selection", "all label project"),

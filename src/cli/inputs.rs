@@ -17,6 +17,7 @@ use crate::event::envelope::EnvelopeFields;
 use crate::event::time_resolution::DefaultZone;
 use crate::event::{HOUR, Nanos};
 use crate::input::backlog_limit::TailLimit;
+use crate::lexer::encoding::TextEncoding;
 use crate::platform::desktop::{DesktopClient, DesktopLogs, UserFolders};
 use crate::reading::arguments::{Arguments, Subject};
 use crate::reading::inputs::{Input, Inputs, LineOptions};
@@ -88,6 +89,9 @@ pub struct LineFlags {
     /// Read dates such as 03/04/2026 in this order of day, month and year.
     #[arg(long, value_name = "ORDER", value_parser = ["dmy", "mdy", "ymd"], hide_short_help = true)]
     pub date_order: Option<String>,
+    /// Read files and standard input without a byte order mark in this encoding: windows-1252, shift_jis, utf-16le.
+    #[arg(long, value_name = "NAME", value_parser = TextEncoding::parse, hide_short_help = true)]
+    pub encoding: Option<TextEncoding>,
     /// Read the records of a shipper or a log service as they are, instead of the lines in them.
     #[arg(long, hide_short_help = true)]
     pub no_unwrap: bool,
@@ -250,6 +254,7 @@ impl InputFlags {
             name: self.lines.name.clone(),
             timezone: self.lines.timezone.clone(),
             date_order: self.lines.date_order.clone(),
+            encoding: self.lines.encoding,
             keeps_envelopes: self.lines.no_unwrap,
             fields: EnvelopeFields {
                 line: self.lines.message_field.clone(),

@@ -9,6 +9,7 @@ use serde::de::DeserializeOwned;
 use super::Diags;
 use super::document::{Node, NodeValue};
 use super::variables::TemplateText;
+use crate::lexer::encoding::TextEncoding;
 
 /// One component's settings, validated against its schema.
 #[derive(Clone, Copy, Debug)]
@@ -76,6 +77,12 @@ impl Settings<'_> {
             }
             _ => node.range.clone(),
         }
+    }
+
+    /// The encoding that the setting at `path` names with `label`; UTF-8 without one.
+    pub fn encoding_at(&self, path: &[&str], label: Option<&str>, diags: &mut Diags) -> Option<TextEncoding> {
+        let encoding = label.map_or(Ok(TextEncoding::default()), TextEncoding::parse);
+        encoding.map_err(|message| diags.error(self.range_at(path), message, "this name", None)).ok()
     }
 
     /// Reads a file, resolving a relative path against the base directory.

@@ -3,6 +3,8 @@
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use crate::lexer::encoding::TextEncoding;
+
 /// Maximum size of a pipeline file; real ones have a few hundred lines.
 const MAX_FILE_SIZE: u64 = 4 << 20;
 
@@ -13,9 +15,8 @@ pub fn read_text(file: impl Read) -> io::Result<String> {
     if bytes.len() as u64 > MAX_FILE_SIZE {
         return Err(io::Error::other("it is larger than 4MiB, the limit for a pipeline file"));
     }
-    let text = String::from_utf8(bytes)
-        .map_err(|_| io::Error::new(io::ErrorKind::InvalidData, "it is not UTF-8 text"))?;
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    let text = TextEncoding::default().decode_file(&bytes);
+    Ok(text.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "it is not UTF-8 text"))?.into_owned())
 }
 
 /// One file.

@@ -16,6 +16,7 @@ mod detect;
 pub mod docker_stream;
 pub mod json_file;
 mod lifecycle;
+mod line_encoding;
 mod lines;
 pub(crate) mod partial_lines;
 mod prefix;
@@ -34,8 +35,9 @@ pub use detect::{Framing, sniff};
 pub use docker_stream::DockerStream;
 pub use json_file::JsonFile;
 pub use lifecycle::LifecycleDecoder;
+pub(crate) use line_encoding::{LineEncoding, mention_invalid_bytes};
+pub(crate) use lines::has_late_prefix;
 pub use lines::{LineDecoder, LineState};
-pub(crate) use lines::{has_late_prefix, strip_bom};
 pub use prefix::{PrefixLayout, PrefixNaming};
 pub(crate) use prefix::{owner_of_pod, service_of_task};
 pub use since::SinceFilter;
@@ -45,6 +47,7 @@ pub(crate) use unwrapped::UnwrappedPrefix;
 use crate::event::{
     Batch, EventKey, FileOffset, Identity, NO_TIME, Nanos, OutputStream, Row, RowFlags, Span, Text,
 };
+use crate::lexer::encoding::without_mark;
 
 /// Default record length limit, in bytes.
 pub const DEFAULT_LINE_LIMIT: usize = 1 << 20;
@@ -130,7 +133,7 @@ pub(crate) fn truncated_len(line: &[u8], max_len: usize) -> usize {
 
 /// Offset of the first record in a buffer. Skips a byte order mark at the start of a partition or file.
 fn first_record_start(batch: &Batch, buf: &[u8], seq: u64) -> usize {
-    if seq == 0 || batch.offset == 0 { buf.len() - strip_bom(buf).len() } else { 0 }
+    if seq == 0 || batch.offset == 0 { buf.len() - without_mark(buf).len() } else { 0 }
 }
 
 /// Builds the row for one line.

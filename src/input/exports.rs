@@ -25,10 +25,10 @@ use std::time::{Duration, Instant};
 use memchr::memmem;
 
 use super::ExportOptions;
-use super::decode::strip_bom;
 use crate::input::envelope::catalog::{CATALOG, Form};
 use crate::input::envelope::fields::{Value, starts_with_key};
 use crate::input::envelope::text_header::{self, MAX_LEADING_LINES};
+use crate::lexer::encoding::without_mark;
 use crate::lexer::json;
 use crate::telemetry::Progress;
 use conversion::Conversion;
@@ -54,7 +54,7 @@ pub(crate) struct Export {
 impl Export {
     /// Finds the form of the text that starts with `head`.
     pub(crate) fn detect(head: &[u8], options: &ExportOptions) -> Option<Export> {
-        let head = strip_bom(head);
+        let head = without_mark(head);
         match Export::find_listed(head) {
             Some(export) => Some(unlisted::complete(export, head, options)),
             None => unlisted::detect(head, options),
@@ -171,7 +171,7 @@ impl Export {
 
     fn read(&self, input: &mut dyn BufRead, sink: PieceSink<'_>) -> io::Result<()> {
         let start = input.fill_buf()?;
-        let mark = start.len() - strip_bom(start).len();
+        let mark = start.len() - without_mark(start).len();
         input.consume(mark);
         match (self.header, &self.form.text) {
             (Some(header), _) => tables::read(input, header, &self.form, sink),

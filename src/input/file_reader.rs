@@ -47,7 +47,7 @@ pub(crate) use gaps::GapReport;
 pub(crate) use json_array::ArrayReader;
 pub(crate) use run_boundaries::{RunBoundaries, RunBoundary};
 pub use text_file::decode_stream;
-pub(crate) use text_file::{decompress_stream, is_tar, is_zip};
+pub(crate) use text_file::{decode_stream_as, decompress_stream, is_tar, is_zip};
 
 #[cfg(test)]
 pub(crate) mod tests;

@@ -84,7 +84,7 @@ impl EventParser {
     }
 
     fn begin_value(&mut self, on_part: &mut impl FnMut(EventPart<'_>)) {
-        let field = match self.field_name.strip_prefix("\u{feff}".as_bytes()).unwrap_or(&self.field_name) {
+        let field = match super::encoding::without_mark(&self.field_name) {
             b"data" => EventField::Data,
             b"event" => EventField::Name,
             b"id" => EventField::Id,

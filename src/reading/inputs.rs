@@ -12,6 +12,7 @@ use crate::event::envelope::EnvelopeFields;
 use crate::event::time_resolution::DefaultZone;
 use crate::event::{Nanos, time};
 use crate::input::ExportOptions;
+use crate::lexer::encoding::TextEncoding;
 use crate::platform::desktop::DesktopLogs;
 use crate::platform::discovery::{ClusterChoice, EngineChoice};
 use crate::skipping::RecordNeed;
@@ -55,6 +56,8 @@ pub struct LineOptions {
     pub timezone: Option<String>,
     /// `dmy`, `mdy` or `ymd`.
     pub date_order: Option<String>,
+    /// The encoding of files and standard input without a byte order mark.
+    pub encoding: Option<TextEncoding>,
     /// Whether the exports of log services are read as they are.
     pub keeps_envelopes: bool,
     /// The fields that the user has named.
@@ -106,6 +109,9 @@ impl Inputs {
             self.deployments().map(|one| backend_source(&one.engine, since, one.settings.clone())),
         );
         let mut settings = self.lines.name.as_ref().map_or(json!({}), |name| json!({ "deployment": name }));
+        if let Some(encoding) = self.lines.encoding {
+            settings["encoding"] = json!(encoding.name());
+        }
         let mut context = ReadContext { exports: self.lines.to_export_options(), ..ReadContext::default() };
         let renames_fields = self.lines.fields != EnvelopeFields::default();
         context.seek.need =

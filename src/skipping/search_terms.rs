@@ -3,7 +3,6 @@
 //! Unlike the literals of the prefilter, they describe decoded text, and no stage adds to them.
 
 use super::requirement::{Requirement, fold};
-use crate::lexer::windows_1252;
 
 /// Shorter words occur in nearly every block.
 const MIN_WORD_BYTES: usize = 3;
@@ -133,7 +132,8 @@ fn is_searchable(letter: char, ignores_case: bool) -> bool {
     match letter {
         '"' | '\\' | '*' | char::REPLACEMENT_CHARACTER => false,
         ' '..='~' => true,
-        _ if letter.is_control() || windows_1252::has(letter) || fold(letter) != letter => false,
+        // mcpp writes signs such as `…` and `µ` itself.
+        _ if !letter.is_alphabetic() || letter == 'µ' || fold(letter) != letter => false,
         _ => !ignores_case || letter.to_lowercase().eq(letter.to_uppercase()),
     }
 }

@@ -38,7 +38,8 @@ pub const KIND: SourceKind = SourceKind {
 /// `kubectl logs --prefix --timestamps`, `stern`) are stripped and provide the deployment and time.
 ///
 /// Rotated files (`a.log.1`, `a.log.2.gz`, `a.log-20250127`) are read before their current file. Files rotated before
-/// the first start are read only if a glob matches them (`a.log*`); later rotations are always read.
+/// the first start are read only if a glob matches them (`a.log*`); later rotations are always read. If a compressed
+/// file or a JSON array grows, its new lines are read once it has been unchanged for two seconds.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct FileSettings {
@@ -58,6 +59,8 @@ pub struct FileSettings {
     /// Keep each line as it is, including a container engine's framing or a tool's prefix.
     #[serde(default)]
     pub verbatim: bool,
+    /// The [encoding](inputs.md#encodings) of files without a byte order mark, such as `windows-1252`. Default: UTF-8.
+    pub encoding: Option<String>,
     /// Skip the existing lines of a newly found file whose last change is older than this, such as `48h`. Lines added
     /// later are read.
     pub ignore_older: Option<Interval>,
@@ -71,13 +74,14 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
     let longest = validate_line_limit(given, diags, "longest_line", settings.longest_line);
     let paths =
         PathPatterns::from_settings(given, diags, ("paths", &settings.paths), ("exclude", &settings.exclude));
+    let encoding = given.encoding_at(&["encoding"], settings.encoding.as_deref(), diags)?;
     Some(Box::new(FileSource {
         files: GlobPaths {
             paths: paths?,
             unwrapped: None,
             deployment: settings.deployment,
             docker_metadata: settings.docker_metadata,
-            options: ReadOptions::new(settings.verbatim, settings.ignore_older),
+            options: ReadOptions { encoding, ..ReadOptions::new(settings.verbatim, settings.ignore_older) },
         },
         follow: settings.follow,
         max_line_bytes: longest?,
@@ -162,9 +166,10 @@ impl Source for FileSource {
                     // A directory that cannot be listed may have logs.
                     let failed = &sender.progress().read.failed;
                     failed.add(u64::from(finder.paths.failure().is_some() && is_all_found));
-                    finder.unwrapped = sender
-                        .exports()
-                        .map(|options| UnwrappedFiles::new(paths, options, sender.progress(), &shutdown));
+                    let encoding = finder.options.encoding;
+                    finder.unwrapped = sender.exports().map(|options| {
+                        UnwrappedFiles::new(paths, options, encoding, sender.progress(), &shutdown)
+                    });
                 }
                 file_reader::run(Box::new(finder), &patterns, longest, &sender, mode, shutdown, &handle)?;
                 sender.confirm_last_read();

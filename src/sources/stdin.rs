@@ -22,9 +22,9 @@ use crate::config::units::Size;
 use crate::config::{Diags, Settings};
 use crate::event::unix_now;
 use crate::event::{BoxFuture, FlushReason, Identity, Origin, PartitionId, Schema, SharedOrigin};
-use crate::input::decode::{ContentIds, reserve, sample_dates, sniff, template_of};
+use crate::input::decode::{ContentIds, LineEncoding, reserve, sample_dates, sniff, template_of};
 use crate::input::exports::Export;
-use crate::input::file_reader::decode_stream;
+use crate::input::file_reader::decode_stream_as;
 use crate::input::idle_timer::IdleTimer;
 use crate::input::last_read::{LastRead, UnreadText};
 use crate::input::path_patterns::{longest, validate_line_limit};
@@ -33,6 +33,7 @@ use crate::input::{
     stream_schema,
 };
 use crate::lexer::date_order::DateOrders;
+use crate::lexer::encoding::TextEncoding;
 use crate::net::tasks;
 
 mod unwrapping;
@@ -58,6 +59,8 @@ pub struct StdinSettings {
     /// Keep each line as it is, including a container engine's framing or a tool's prefix.
     #[serde(default)]
     pub verbatim: bool,
+    /// The [encoding](inputs.md#encodings) of input without a byte order mark, such as `windows-1252`. Default: UTF-8.
+    pub encoding: Option<String>,
     /// Maximum line length, from `128KiB` to `64MiB`. Longer lines are truncated, marked and counted.
     #[serde(default = "longest")]
     pub longest_line: Size,
@@ -84,8 +87,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
     let settings: StdinSettings = given.read(diags)?;
     let longest = validate_line_limit(given, diags, "longest_line", settings.longest_line)?;
+    let encoding = given.encoding_at(&["encoding"], settings.encoding.as_deref(), diags)?;
     let StdinSettings { id, deployment, verbatim, .. } = settings;
-    Some(Box::new(Stdin { id, deployment, verbatim, max_line_bytes: longest }))
+    Some(Box::new(Stdin { id, deployment, verbatim, encoding, max_line_bytes: longest }))
 }
 
 /// The `stdin` source.
@@ -94,6 +98,7 @@ pub struct Stdin {
     id: Option<String>,
     deployment: Option<String>,
     verbatim: bool,
+    encoding: TextEncoding,
     max_line_bytes: usize,
 }
 
@@ -132,11 +137,12 @@ type StdinPiece = std::io::Result<Vec<u8>>;
 /// Reads ahead on a detached thread, because a read cannot be interrupted. The thread ends with the process.
 fn spawn_reader(
     input: impl Read + Send + 'static,
+    encoding: TextEncoding,
     last_read: Arc<LastRead>,
 ) -> std::io::Result<Receiver<StdinPiece>> {
     let (sender, receiver): (SyncSender<StdinPiece>, _) = sync_channel(READ_AHEAD);
     let body = move || {
-        let mut input = match decode_stream(input) {
+        let mut input = match decode_stream_as(input, encoding) {
             Ok(input) => input,
             Err(error) => return drop(sender.send(Err(error))),
         };
@@ -241,7 +247,7 @@ impl Stdin {
         handle: &Handle,
     ) -> Result<(), SourceError> {
         let failed = |cause| SourceError::Read { name: "standard input".to_owned(), cause };
-        let pieces = spawn_reader(input, sender.last_read().clone()).map_err(failed)?;
+        let pieces = spawn_reader(input, self.encoding, sender.last_read().clone()).map_err(failed)?;
         sender.health().record_start();
         let last_read = sender.last_read();
         let mut input = self.read_head(pieces, shutdown);
@@ -389,6 +395,8 @@ impl Stdin {
                 sniff(head).sampling_decoder(self.max_line_bytes, || sample_dates(head, DateOrders::ANY))
             }
         };
+        // The reader has decoded the stream.
+        let decoder = LineEncoding::wrap(decoder, sniff(head), TextEncoding::default());
         let decoder = if self.id.is_some() { ContentIds::wrap(decoder) } else { decoder };
         sender.open(partition, PartitionStart { decoder, saved: None, seq: 0, start: Value::Null })
     }

@@ -18,11 +18,15 @@ struct Run {
 
 impl Run {
     fn new(input: &str) -> Run {
+        Run::with_encoding(input, "utf-8")
+    }
+
+    fn with_encoding(input: &str, encoding: &str) -> Run {
         let folder = test_dir();
         let dir = folder.path();
         let pipeline = json!({
             "name": "growing",
-            "sources": { "in": { "file": { "paths": [dir.join(input)] } } },
+            "sources": { "in": { "file": { "paths": [dir.join(input)], "encoding": encoding } } },
             "stages": [ { "parse": "auto" } ],
             "sinks": { "out": { "file": { "path": dir.join("out.ndjson") } } },
         });
@@ -101,8 +105,8 @@ fn assert_low_cpu(process: &Process) {
     });
 }
 
-/// Copies a compressed file of two members piece by piece while it is followed, with a restart in the middle.
-fn check_copy_is_followed(name: &str, compress: fn(&str) -> Vec<u8>) {
+/// Copies a compressed file of two members piece by piece, with pauses and a restart in the middle.
+fn check_copy_is_read_once(name: &str, compress: fn(&str) -> Vec<u8>) {
     let run = Run::new(name);
     let bytes = [compress(&text(0..30_000)), compress(&text(30_000..40_000))].concat();
     let pieces: Vec<&[u8]> = bytes.chunks(bytes.len() / 7 + 1).collect();
@@ -129,13 +133,13 @@ fn check_copy_is_followed(name: &str, compress: fn(&str) -> Vec<u8>) {
 }
 
 #[test]
-fn a_gz_that_is_being_copied_is_followed() {
-    check_copy_is_followed("a.log.gz", gzip);
+fn a_gz_that_is_being_copied_is_read_once() {
+    check_copy_is_read_once("a.log.gz", gzip);
 }
 
 #[test]
-fn a_zst_that_is_being_copied_is_followed() {
-    check_copy_is_followed("a.log.zst", zstd);
+fn a_zst_that_is_being_copied_is_read_once() {
+    check_copy_is_read_once("a.log.zst", zstd);
 }
 
 #[test]
@@ -165,7 +169,12 @@ fn half_copied_gz_is_read_to_its_last_complete_line_and_resumed() {
 #[test]
 fn a_log_in_utf_16_is_followed() {
     for (big, mark) in [(false, true), (true, true), (false, false), (true, false)] {
-        let run = Run::new("a.log");
+        let encoding = match (mark, big) {
+            (true, _) => "utf-8",
+            (false, true) => "utf-16be",
+            (false, false) => "utf-16le",
+        };
+        let run = Run::with_encoding("a.log", encoding);
         let coded = |text: &str| -> Vec<u8> {
             let units = text.encode_utf16();
             units.flat_map(|unit| if big { unit.to_be_bytes() } else { unit.to_le_bytes() }).collect()
@@ -195,7 +204,44 @@ fn a_log_in_utf_16_is_followed() {
 }
 
 #[test]
-fn a_json_array_is_followed_however_its_end_is_written() {
+fn a_position_stays_valid_when_an_encoding_is_named() {
+    let run = Run::new("a.log");
+    append(&run.input, b"\xcd\xe5\xf2 <<n-0>>\n");
+    run.command().args(["--once"]).output().assert_code(0).assert_stderr_contains("`encoding: ");
+    let pipeline = std::fs::read_to_string(&run.pipeline).unwrap();
+    std::fs::write(&run.pipeline, pipeline.replace("utf-8", "cp1251")).unwrap();
+    append(&run.input, b"\xcd\xe5\xf2 <<n-1>>\n");
+    run.command().args(["--once"]).output().assert_code(0).assert_no_warnings();
+    run.wait_for(2);
+    assert_eq!(export::message(&run.events()[1]), "Нет <<n-1>>");
+}
+
+#[test]
+fn a_partly_read_log_that_is_being_compressed_is_read_once() {
+    let run = Run::new("a.log");
+    append(&run.input, text(0..1000));
+    run.command().args(["--once"]).output().assert_code(0);
+
+    // The rotated log has gone into a compressor, which has written half of its output.
+    let packed = gzip(&text(0..20_000));
+    let (first, second) = packed.split_at(packed.len() / 2);
+    append(&run.path("a.log.1.gz"), first);
+    std::fs::remove_file(&run.input).unwrap();
+    append(&run.input, text(20_000..20_010));
+    let process = run.command().start();
+    // The file keeps changing while its first half is read.
+    let mut rest = second.iter();
+    wait_until("lines of the first half", || {
+        append(&run.path("a.log.1.gz"), [*rest.next().unwrap()]);
+        run.path("out.ndjson").metadata().unwrap().len() > 1 << 18
+    });
+    append(&run.path("a.log.1.gz"), rest.as_slice());
+    run.wait_for(20_010);
+    process.stop().assert_code(0).assert_no_warnings();
+}
+
+#[test]
+fn a_json_array_is_read_once_however_its_end_is_written() {
     let element = |n: u64| json!({ "message": format!("<<n-{n}>>"), "n": [n, {}] }).to_string();
     for end in ["", "]", "\n]\n"] {
         let run = Run::new("a.json");
@@ -208,7 +254,7 @@ fn a_json_array_is_followed_however_its_end_is_written() {
             let comma = if n == 0 { "" } else { ",\n" };
             file.write_all_at(format!("{comma}{}{end}", element(n)).as_bytes(), at).unwrap();
             if n % 20 == 10 {
-                // The last element also arrives as soon as it is complete.
+                // The last element also arrives once the file has stopped growing.
                 run.wait_for(n + 1);
                 process.stop().assert_code(0);
                 process = run.command().start();

@@ -770,12 +770,44 @@ fn byte_order_mark_before_a_container_log_is_skipped() {
 }
 
 #[test]
-fn windows_1252_lines_are_parsed_and_filtered_as_text() {
+fn a_named_encoding_is_parsed_and_filtered_as_text() {
     let dir = test_dir();
-    let text = b"INFO plain\r\nWARN Z\xfcrich: 5 \x80\r\n{\"level\":\"info\",\"msg\":\"Z\xfcrich\"}\r\nINFO Z\xc3\xbcrich\r\n";
-    let path = write_file(dir.path(), "a.log", text);
-    let events = json_of(&path).args(["--filter", "Zürich"]).output().assert_code(0).json();
-    assert_messages(&events, &["Zürich: 5 €", "Zürich", "Zürich"]);
+    let log: &[u8] =
+        b"INFO plain\r\nWARN \xcd\xe5\xf2: 5\r\n{\"level\":\"info\",\"msg\":\"\xcd\xe5\xf2\"}\r\n";
+    let export: &[u8] = b"timestamp,message\n2026-01-27T16:47:30Z,WARN \xcd\xe5\xf2: 5\n2026-01-27T16:47:31Z,INFO \xcd\xe5\xf2\n";
+    let marked = "\u{feff}WARN Нет: 5\nINFO Нет\n".as_bytes();
+    for text in [log, export, marked] {
+        let path = write_file(dir.path(), "a.log", text);
+        for run in [json_of(&path), mcpp(["logs", "-", "--format", "json"]).stdin(text.to_vec())] {
+            let output = run.args(["--encoding", "cp1251", "--filter", "Нет"]).output().assert_code(0);
+            assert_messages(&output.json(), &["Нет: 5", "Нет"]);
+        }
+    }
+
+    let unnamed = json_of(&write_file(dir.path(), "a.log", log)).output().assert_code(0);
+    assert_eq!(unnamed.stderr.matches("--encoding").count(), 1, "{}", unnamed.stderr);
+    assert_eq!(unnamed.json()[1]["message"], "\u{fffd}\u{fffd}\u{fffd}: 5");
+}
+
+#[test]
+fn a_lookup_table_in_another_encoding_needs_its_name() {
+    let dir = test_dir();
+    write_file(dir.path(), "teams.csv", b"message,team\n\xcd\xe5\xf2,\xc4\xe0\n");
+    let run = |lookup| {
+        let pipeline = json!({
+            "sources": { "in": { "stdin": {} } },
+            "stages": [{ "enrich": { "lookup": lookup } }],
+            "sinks": { "out": { "console": { "format": "json" } } },
+        });
+        let pipeline = write_file(dir.path(), "pipeline.yaml", pipeline.to_string());
+        mcpp(["run", &pipeline, "--data-dir"])
+            .args([dir.path().join("data")])
+            .stdin("Нет\n".as_bytes().to_vec())
+            .output()
+    };
+    run(json!({ "file": "teams.csv", "key": "message" })).assert_code(78).assert_stderr_contains("not UTF-8");
+    let named = run(json!({ "file": "teams.csv", "key": "message", "encoding": "windows-1251" }));
+    assert_eq!(named.assert_code(0).json()[0]["team"], "Да");
 }
 
 #[test]
@@ -789,7 +821,7 @@ fn archives_are_refused_with_the_command_that_unpacks_them() {
         (b"\x04\x22\x4d\x18\n".to_vec(), "`lz4 -d"),
         (b"PK\x03\x04\n\0".to_vec(), "`unzip"),
         (tar("-cf"), "`tar -xf"),
-        (tar("-czf"), "`tar -xzf"),
+        (tar("-czf"), "`tar -xf"),
     ] {
         let path = write_file(dir.path(), "packed", &bytes);
         let json_of = |path| json_of(path).args(["--no-unwrap"]);

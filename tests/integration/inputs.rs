@@ -266,14 +266,11 @@ fn the_working_directory_is_no_pattern_and_a_final_slash_matches_no_file() {
 }
 
 #[test]
-fn compressed_utf16_is_refused() {
+fn compressed_utf16_is_read() {
     let mut packed = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
     packed.write_all(b"\xff\xfea\0\n\0").unwrap();
-    mcpp(["logs", "-"])
-        .stdin(packed.finish().unwrap())
-        .output()
-        .assert_code(1)
-        .assert_stderr_contains("UTF-16");
+    let output = mcpp(["logs", "-", "--format", "raw"]).stdin(packed.finish().unwrap()).output();
+    assert_eq!(output.assert_code(0).text(), "a\n");
 }
 
 #[test]

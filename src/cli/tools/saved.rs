@@ -8,6 +8,7 @@ use crate::activity::tool_lists::{
     ChangeKind, DESCRIBING_MEMBERS, ToolChange, ToolDigest, ToolList, canonicalize,
 };
 use crate::cli::{CommandError, fail};
+use crate::lexer::encoding::without_mark;
 use crate::sorting::SharedSort as _;
 use crate::text::json_yaml::{object, to_json};
 use crate::wording::count;
@@ -16,9 +17,9 @@ use crate::wording::count;
 pub(super) fn load(path: &Path) -> Result<Vec<Value>, CommandError> {
     let failed =
         |cause: String| fail(&format!("cannot read {}: {cause}; write it with --save", path.display()));
-    let text = std::fs::read_to_string(path).map_err(|cause| failed(cause.to_string()))?;
-    let mut saved: Value = serde_json::from_str(text.trim_start_matches('\u{feff}'))
-        .map_err(|cause| failed(cause.to_string()))?;
+    let text = std::fs::read(path).map_err(|cause| failed(cause.to_string()))?;
+    let mut saved: Value =
+        serde_json::from_slice(without_mark(&text)).map_err(|cause| failed(cause.to_string()))?;
     match saved.get_mut("tools").map(Value::take) {
         Some(Value::Array(tools)) if tools.iter().all(|tool| tool["name"].is_string()) => Ok(tools),
         _ => Err(failed("it has no list `tools` with names".to_owned())),

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use super::prefix::PrefixLayout;
-use super::{Cri, JsonFile, LineDecoder, cri, json_file, strip_bom};
+use super::{Cri, JsonFile, LineDecoder, cri, json_file};
 use crate::event::time::TimeReader;
 use crate::input::DynDecoder;
 use crate::lexer::date_order::DateOrders;
+use crate::lexer::encoding::without_mark;
 use crate::skipping::block_search::LineParts;
 
 /// Maximum number of lines to inspect.
@@ -73,7 +74,7 @@ impl Framing {
 
 /// Detects the framing from the first bytes. Ignores the last line, which may be incomplete, unless it is the only one.
 pub fn sniff(head: &[u8]) -> Framing {
-    let head = strip_bom(&head[..head.len().min(SNIFF_BYTES)]);
+    let head = without_mark(&head[..head.len().min(SNIFF_BYTES)]);
     if super::UnwrappedPrefix::starts(head) {
         return Framing::Lines(PrefixLayout { naming: super::PrefixNaming::Unwrapped, timed: false });
     }

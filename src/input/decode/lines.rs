@@ -2,7 +2,6 @@
 //!
 //! * All bytes are kept, including invalid UTF-8 and NUL. Only the line ending (`\n` or `\r\n`) and a sparse-file hole
 //!   before a line are stripped.
-//! * A line that is evidently Windows-1252 is converted to UTF-8.
 //! * A prefix supplies the origin and engine time. A line that lacks the expected prefix is kept whole, counted, and
 //!   gets the time of the previous line.
 //! * If sniffing found no prefix, detection continues for the first [`DETECT_LINES`] lines, because a tool that follows
@@ -26,7 +25,7 @@ use crate::event::{
 };
 use crate::input::Decoder;
 use crate::lexer::date_order::DateOrders;
-use crate::lexer::windows_1252;
+use crate::lexer::encoding::without_mark;
 use crate::platform::desktop::DesktopClient;
 
 /// Maximum number of names whose rendered origin is cached. Further names are rendered again on each use.
@@ -119,7 +118,7 @@ impl LineState {
 /// Whether the decoder detects a prefix in the first lines of a log for which sniffing found none.
 pub(crate) fn has_late_prefix(head: &[u8]) -> bool {
     let mut state = LineState::new(NO_TIME, PrefixLayout::default(), b"");
-    let mut lines = strip_bom(head).split(|byte| *byte == b'\n').take(DETECT_LINES as usize);
+    let mut lines = without_mark(head).split(|byte| *byte == b'\n').take(DETECT_LINES as usize);
     lines.any(|line| state.detect_layout(line) != PrefixLayout::default())
 }
 
@@ -143,7 +142,7 @@ impl Decoder for LineDecoder {
             seq += 1;
             let line = &buf[at..end];
             if seq == 1 {
-                at += line.len() - strip_bom(line).len();
+                at += line.len() - without_mark(line).len();
                 warn_of_cr_line_ends(&batch.partition.name, line);
             }
             if buf[at..end].first() == Some(&0) {
@@ -189,9 +188,6 @@ impl Decoder for LineDecoder {
         }
         if let Some(lead) = batch.lead {
             hash_positions(&mut batch.rows[first_row..], buf, batch.offset, lead);
-        }
-        if windows_1252::has_stray_byte(strip_bom(buf)) {
-            convert_windows_1252(batch, buf, first_row);
         }
         if layout != PrefixLayout::default() {
             remove_times_of_parts(batch, buf, first_row);
@@ -260,17 +256,6 @@ fn warn_of_cr_line_ends(input: &str, first_line: &[u8]) {
     }
 }
 
-/// Replaces the text of Windows-1252 rows, from `first_row` on, with UTF-8.
-#[cold]
-fn convert_windows_1252(batch: &mut Batch, buf: &[u8], first_row: usize) {
-    for row in &mut batch.rows[first_row..] {
-        if let Some(text) = windows_1252::decode(&buf[row.raw.start()..][..row.raw.len()]) {
-            row.raw = batch.text.push(text.as_bytes());
-            row.message = row.raw;
-        }
-    }
-}
-
 /// `docker logs -t` repeats a long line's time before each of its parts.
 fn remove_times_of_parts(batch: &mut Batch, buf: &[u8], first_row: usize) {
     let is_split = |row: &&mut Row| {
@@ -293,11 +278,6 @@ fn remove_times_of_parts(batch: &mut Batch, buf: &[u8], first_row: usize) {
             row.message = row.raw;
         }
     }
-}
-
-/// Strips the byte order mark that Windows programs write.
-pub(crate) fn strip_bom(text: &[u8]) -> &[u8] {
-    text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text)
 }
 
 /// The index of the line's origin in the batch.

@@ -4,7 +4,7 @@
 
 use std::collections::{HashMap, HashSet};
 use std::fs::{self, File};
-use std::io::{self, BufWriter, Read};
+use std::io::{self, BufWriter, Read, Write};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -15,6 +15,7 @@ use super::{Export, ExportOptions, HEAD_BYTES, report_damage};
 use crate::input::block_index::{is_exported, is_indexed};
 use crate::input::file_reader::{decompress_stream, is_tar, is_zip};
 use crate::input::{Shutdown, dated_names};
+use crate::lexer::encoding::TextEncoding;
 use crate::sorting::SharedSort as _;
 use crate::telemetry::Progress;
 use crate::text::human::blank_controls;
@@ -47,12 +48,21 @@ impl UnwrappedFiles {
     pub(crate) fn new(
         paths: Vec<PathBuf>,
         options: ExportOptions,
+        encoding: TextEncoding,
         progress: &Progress,
         shutdown: &Shutdown,
     ) -> UnwrappedFiles {
         let (files, folders) = Default::default();
-        let mut work =
-            Unwrapping { files, folders, members: 0, room: MAX_UNPACKED_BYTES, options, progress, shutdown };
+        let mut work = Unwrapping {
+            files,
+            folders,
+            members: 0,
+            room: MAX_UNPACKED_BYTES,
+            options,
+            encoding,
+            progress,
+            shutdown,
+        };
         for path in paths {
             work.add(&path, &path.to_string_lossy(), 0);
         }
@@ -74,6 +84,7 @@ struct Unwrapping<'a> {
     members: usize,
     room: u64,
     options: ExportOptions,
+    encoding: TextEncoding,
     progress: &'a Progress,
     shutdown: &'a Shutdown,
 }
@@ -114,8 +125,13 @@ impl Unwrapping<'_> {
 
     /// Returns `false` for an ordinary log.
     fn replace(&mut self, path: &Path, name: &str, depth: usize) -> io::Result<bool> {
-        let open =
-            || File::open(path).and_then(decompress_stream).map(|text| Interruptible(text, self.shutdown));
+        let shutdown = self.shutdown;
+        let open_as = |encoding| {
+            let text = decompress_stream(File::open(path)?, encoding)?;
+            io::Result::Ok(Interruptible(text, shutdown))
+        };
+        // A bundle is no text, so the named encoding applies only to its members.
+        let open = || open_as(TextEncoding::default());
         let Some(mut text) = (!is_indexed(path)).then(open).and_then(Result::ok) else { return Ok(false) };
 
         // The full read reports damage.
@@ -125,6 +141,10 @@ impl Unwrapping<'_> {
             return Ok(false);
         }
         drop(text.take((HEAD_BYTES - head.len()) as u64).read_to_end(&mut head));
+        if !self.encoding.is_utf8() && !is_zip(&head) && !is_tar(&head) {
+            head.clear();
+            drop(open_as(self.encoding)?.take(HEAD_BYTES as u64).read_to_end(&mut head));
+        }
         if is_zip(&head) && depth < MAX_DEPTH {
             let mut bundle = zip::ZipArchive::new(File::open(path)?)?;
             for at in 0..bundle.len() {
@@ -180,8 +200,12 @@ impl Unwrapping<'_> {
         } else if let Some(export) =
             Export::detect(&head, &self.options).filter(|export| !export.is_asked_whole(&head, &self.options))
         {
-            let text = open()?;
-            let (lines, file) = self.create(name)?;
+            let text = open_as(self.encoding)?;
+            let (lines, mut file) = self.create(name)?;
+            if !self.encoding.is_utf8() {
+                // The mark keeps the reader from decoding the lines again.
+                file.write_all("\u{feff}".as_bytes())?;
+            }
             self.files.paths.push(lines);
             export.convert(
                 name,

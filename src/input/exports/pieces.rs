@@ -3,8 +3,8 @@
 use std::borrow::Cow;
 use std::io::{self, BufRead, Read as _};
 
+use crate::input::decode::mention_invalid_bytes;
 use crate::input::envelope::fields::Fields;
-use crate::lexer::windows_1252;
 
 /// Limit on one record. The services' own limits are 1 MiB or less.
 pub(super) const MAX_RECORD: usize = 16 << 20;
@@ -34,13 +34,12 @@ pub(super) fn read_line(input: &mut dyn BufRead, text: &mut Vec<u8>) -> io::Resu
     if text.len() > MAX_RECORD { Err(too_long()) } else { Ok(length > 0) }
 }
 
-/// Reads UTF-8 or Windows-1252, and removes the line end.
+/// Removes the line end, and replaces the bytes that are not UTF-8.
 pub(super) fn decode_text(text: &[u8]) -> Cow<'_, str> {
     if let Ok(text) = str::from_utf8(text) {
         return text.trim_end_matches(['\r', '\n']).into();
     }
 
-    let mut text = windows_1252::decode(text).unwrap_or_else(|| String::from_utf8_lossy(text).into_owned());
-    text.truncate(text.trim_end_matches(['\r', '\n']).len());
-    text.into()
+    mention_invalid_bytes("an export");
+    String::from_utf8_lossy(text).trim_end_matches(['\r', '\n']).to_owned().into()
 }

@@ -72,7 +72,7 @@ pub(super) fn headers(head: &[u8]) -> Vec<(Header, Fields<'static>)> {
 
 /// A column's name, without the capitals and blanks that a person may have given it.
 pub(super) fn column_name(cell: &str) -> String {
-    let name = unguarded(cell.trim_start_matches('\u{feff}').trim().trim_matches('"'));
+    let name = unguarded(cell.trim().trim_matches('"'));
     match name.contains(' ') && name.len() < 50 {
         true => CATALOG.spelling(name).map_or_else(|| name.to_lowercase().replace(' ', "_"), str::to_owned),
         false if name.trim_start_matches('@').starts_with(char::is_uppercase) => name.to_lowercase(),

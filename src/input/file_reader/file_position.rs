@@ -26,7 +26,7 @@ use crate::input::sender::Position;
 pub(super) const FINGERPRINT_LEN: usize = 1024;
 
 /// Number of bytes before a position that must also match, because many logs start identically.
-const PRECEDING_LEN: usize = 256;
+pub(super) const PRECEDING_LEN: usize = 256;
 
 /// Identifies a file by device, inode and, because inodes are reused, creation time (0 if the file system has none).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -239,8 +239,6 @@ impl FilePosition {
         }
         let mut text = Vec::new();
         let got = file.read_at(self.offset - self.before.len() as u64, self.before.len(), &mut text);
-        // Rewind for the next read.
-        file.head(1)?;
         Ok(got.is_ok() && Fingerprint::from_head(&text) == self.before)
     }
 

@@ -20,6 +20,7 @@ use crate::config::units::Interval;
 use crate::event::{FileLead, Nanos, SharedOrigin};
 use crate::input::DateTest;
 use crate::input::decode::Framing;
+use crate::lexer::encoding::TextEncoding;
 use crate::telemetry::Progress;
 use crate::telemetry::read_counters::GapCause;
 
@@ -68,12 +69,15 @@ pub(crate) struct ReadOptions {
     pub(crate) verbatim: bool,
     /// Skip the content of files that were not modified for this long when they are first found.
     pub(crate) ignore_older: Option<Duration>,
+    /// The encoding of files without a byte order mark.
+    pub(crate) encoding: TextEncoding,
 }
 
 impl ReadOptions {
     /// Takes the values of a source's settings. An age of zero means no limit.
     pub(crate) fn new(verbatim: bool, ignore_older: Option<Interval>) -> ReadOptions {
-        ReadOptions { verbatim, ignore_older: ignore_older.map(|age| age.0).filter(|age| !age.is_zero()) }
+        let ignore_older = ignore_older.map(|age| age.0).filter(|age| !age.is_zero());
+        ReadOptions { verbatim, ignore_older, encoding: TextEncoding::default() }
     }
 }
 

@@ -4,12 +4,10 @@
 //! * The conversion is streaming: it only tracks nesting and quotes. An object's line ends as soon as its closing
 //!   bracket is read.
 //! * Text after the array passes through unchanged.
-//! * An array may grow. If the writer overwrites the closing bracket with the next element, reading resumes after the
-//!   last element ([`ArrayReader::reopen`]).
 
 use std::io::{self, Read};
 
-use crate::input::decode::strip_bom;
+use crate::lexer::encoding::without_mark;
 use crate::lexer::json_nesting::{ByteRole, Nesting};
 
 /// Maximum number of bytes to wait for when detecting an array.
@@ -27,8 +25,6 @@ pub(crate) struct ArrayReader<R> {
     /// Output not yet returned to the caller.
     out: Vec<u8>,
     out_pos: usize,
-    /// Bytes read from `inner` after the last element.
-    trailing: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -57,7 +53,7 @@ pub(super) fn may_be_array(head: &[u8]) -> bool {
 
 /// The first three non-whitespace bytes.
 fn leading_tokens(head: &[u8]) -> [Option<u8>; 3] {
-    let mut bytes = strip_bom(head).iter().copied().filter(|b| !b.is_ascii_whitespace());
+    let mut bytes = without_mark(head).iter().copied().filter(|b| !b.is_ascii_whitespace());
     [bytes.next(), bytes.next(), bytes.next()]
 }
 
@@ -72,27 +68,12 @@ impl<R: Read> ArrayReader<R> {
             input_pos: 0,
             out: Vec::new(),
             out_pos: 0,
-            trailing: 0,
         }
     }
 
-    /// The underlying reader.
-    pub(super) fn inner(&self) -> &R {
-        &self.inner
-    }
-
-    /// Whether all input is consumed and the last element is complete.
-    fn is_between(&self) -> bool {
-        matches!(self.state, ArrayState::Between | ArrayState::Closed) && self.input_pos == self.input.len()
-    }
-
-    /// Rewinds to the end of the last element, where the writer may have continued the array. `rewind` moves `inner`
-    /// back by the given number of ASCII bytes and returns whether it succeeded.
-    pub(super) fn reopen(&mut self, rewind: impl FnOnce(&mut R, u64) -> bool) {
-        if self.is_between() && self.trailing > 0 && rewind(&mut self.inner, self.trailing) {
-            self.state = ArrayState::Between;
-            self.trailing = 0;
-        }
+    /// Whether the input so far is an array, and nothing else.
+    pub(super) fn is_array(&self) -> bool {
+        !matches!(self.state, ArrayState::Start | ArrayState::Plain)
     }
 
     /// Whether the closing bracket is still missing.
@@ -125,8 +106,6 @@ impl<R: Read> ArrayReader<R> {
     }
 
     fn convert(&mut self) {
-        // End offset of the last complete element.
-        let mut end = None;
         for at in self.input_pos..self.input.len() {
             let byte = self.input[at];
             match self.state {
@@ -144,37 +123,30 @@ impl<R: Read> ArrayReader<R> {
                     b']' => self.state = ArrayState::Closed,
                     _ => {
                         self.state = ArrayState::Element;
-                        end = self.element(byte, at).or(end);
+                        self.element(byte);
                     }
                 },
-                ArrayState::Element => end = self.element(byte, at).or(end),
+                ArrayState::Element => self.element(byte),
             }
         }
-        self.trailing = match end {
-            Some(end) => (self.input.len() - end) as u64,
-            None => self.trailing + (self.input.len() - self.input_pos) as u64,
-        };
         self.input_pos = self.input.len();
     }
 
-    /// Handles the element byte at offset `at`. Returns the element's end offset if it ends here.
-    fn element(&mut self, byte: u8, at: usize) -> Option<usize> {
+    /// Handles a byte of an element.
+    fn element(&mut self, byte: u8) {
         match (self.nesting.step(byte), byte) {
             (ByteRole::Outside, b',' | b']') => {
                 self.out.push(b'\n');
                 self.state = if byte == b']' { ArrayState::Closed } else { ArrayState::Between };
-                return Some(at);
             }
             (ByteRole::Last, b'}' | b']') => {
                 self.out.extend_from_slice(&[byte, b'\n']);
                 self.state = ArrayState::Between;
-                return Some(at + 1);
             }
             (ByteRole::Outside, b' ' | b'\t' | b'\n' | b'\r') => {}
             (ByteRole::Nested, b'\n' | b'\r') => self.out.push(b' '),
             _ => self.out.push(byte),
         }
-        None
     }
 }
 

@@ -3,22 +3,35 @@
 
 use std::cell::RefCell;
 use std::collections::HashMap;
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 
 use super::file_position::{FINGERPRINT_LEN, FileId, FilePosition};
 use super::rotated_files;
 use super::text_file::TextFile;
 use super::unwritten_zeros;
+use crate::lexer::encoding::TextEncoding;
 
 /// A source's paths by device and inode, as of the last refresh.
 #[derive(Default)]
 pub(super) struct KnownPaths {
+    /// The encoding that is named for them.
+    encoding: TextEncoding,
     paths: RefCell<HashMap<(u64, u64), PathBuf>>,
     /// The paths of compressed files.
     compressed: RefCell<Vec<PathBuf>>,
 }
 
 impl KnownPaths {
+    pub(super) fn new(encoding: TextEncoding) -> KnownPaths {
+        KnownPaths { encoding, ..KnownPaths::default() }
+    }
+
+    /// Opens a file of the source.
+    pub(super) fn open(&self, path: &Path) -> io::Result<TextFile> {
+        TextFile::open_as(path, self.encoding)
+    }
+
     /// Replaces the index with `paths`.
     pub(super) fn refresh(&self, paths: &[PathBuf]) {
         let listed = paths.iter().filter_map(|path| {
@@ -33,7 +46,7 @@ impl KnownPaths {
     /// Whether any compressed file contains the content read up to this position.
     pub(super) fn has_compressed_copy(&self, position: &FilePosition) -> bool {
         let holds = |path: &PathBuf| {
-            let mut file = TextFile::open(path)?;
+            let mut file = self.open(path)?;
             let head = unwritten_zeros::head(&mut file, FINGERPRINT_LEN)?;
             position.matches_compressed(&head, &mut file)
         };

@@ -113,7 +113,6 @@ impl OpenFile {
             let offset = self.position.offset;
             let got = self.file.read_at(offset, 64 * 1024, &mut scratch)?;
             let used = memchr(b'\n', &scratch).map_or(got, |at| at + 1);
-            self.file.unread(offset + used as u64, &scratch[used..]);
             self.position.offset += used as u64;
             self.position.before = Fingerprint::default();
             if got == 0 {
@@ -126,8 +125,8 @@ impl OpenFile {
 
     /// Whether the file still has the content that was read, and was not truncated or rewritten.
     pub(super) fn is_intact(&mut self, now: Nanos) -> io::Result<bool> {
-        if self.file.needs_decoding() {
-            return Ok(true);
+        if let Some(is_rewritten) = self.file.is_rewritten() {
+            return Ok(!is_rewritten);
         }
         let metadata = self.file.metadata()?;
         let changed = change_times(&metadata);
@@ -167,9 +166,7 @@ impl OpenFile {
     pub(super) fn skip_zeros(&mut self, zeros: usize, bytes: &[u8]) -> io::Result<bool> {
         let offset = self.position.offset;
         let text = offset + zeros as u64;
-        if self.file.needs_decoding() {
-            self.file.unread(text, &bytes[zeros..]);
-        } else if zeros == bytes.len() {
+        if zeros == bytes.len() && !self.file.needs_decoding() {
             match unwritten_zeros::skip(&mut self.file, self.unwritten.unwrap_or(text).max(text))? {
                 AfterZeros::Text(at) => {
                     // The zeros may have been overwritten meanwhile.

@@ -101,10 +101,10 @@ fn from_zero(files: &[FoundFile]) -> VecDeque<PendingFile> {
 
 /// Opens a pending file, even if it has since moved within the directory of `path` or to another known path.
 pub(super) fn open(pending: &PendingFile, path: &Path, known_paths: &KnownPaths) -> io::Result<TextFile> {
-    let Some(id) = pending.id else { return TextFile::open(&pending.path) };
+    let Some(id) = pending.id else { return known_paths.open(&pending.path) };
     let is_expected =
         |file: &TextFile| file.metadata().is_ok_and(|metadata| FileId::from_metadata(&metadata) == id);
-    let mut first = TextFile::open(&pending.path);
+    let mut first = known_paths.open(&pending.path);
     for _ in 0..MAX_RESCANS {
         match first {
             Ok(file) if is_expected(&file) => return Ok(file),
@@ -114,7 +114,7 @@ pub(super) fn open(pending: &PendingFile, path: &Path, known_paths: &KnownPaths)
         let known =
             stable_listing(path).into_iter().find(|(_, candidate)| *candidate == id).map(|(path, _)| path);
         let Some(now) = known.or_else(|| path_of(id, path, known_paths)) else { break };
-        first = TextFile::open(&now);
+        first = known_paths.open(&now);
     }
     Err(io::ErrorKind::NotFound.into())
 }
@@ -208,7 +208,7 @@ pub(super) fn locate(position: &FilePosition, path: &Path, known_paths: &KnownPa
     }
     // Fast path: the file has not moved, so skip the directory listing.
     if let Some(id) = FileId::from_path(path)
-        && matches!(match_file(position, &(path.to_owned(), id)), Ok(Some(FileMatch::SameFile)))
+        && matches!(match_file(position, &(path.to_owned(), id), known_paths), Ok(Some(FileMatch::SameFile)))
     {
         let files = VecDeque::from([PendingFile::at(path.to_owned(), id, position.clone())]);
         return ResumedFiles { files, exact: true, lost_bytes: None };
@@ -287,18 +287,18 @@ fn find(
     known_paths: &KnownPaths,
 ) -> (Vec<FoundFile>, Option<(FileMatch, usize)>) {
     let mut files = stable_listing(path);
-    let mut best = best_match(position, &files);
+    let mut best = best_match(position, &files, known_paths);
     for _ in 0..MAX_RESCANS {
         if best.is_ok() {
             break;
         }
         files = stable_listing(path);
-        best = best_match(position, &files);
+        best = best_match(position, &files, known_paths);
     }
     let mut best = best.unwrap_or(None);
     // A file without a recognised rotation suffix is included only if it is the best match.
     if best.is_none_or(|(likeness, _)| likeness == FileMatch::SameContent)
-        && let Some((likeness, file)) = find_renamed(position, path)
+        && let Some((likeness, file)) = find_renamed(position, path, known_paths)
             .into_iter()
             .chain(find_moved(position, known_paths))
             .max_by_key(|(likeness, _)| *likeness)
@@ -315,7 +315,11 @@ fn find(
 
 /// Finds a position's file under another name in its directory: the same file, or a copy whose name derives from
 /// `path`.
-fn find_renamed(position: &FilePosition, path: &Path) -> Option<(FileMatch, FoundFile)> {
+fn find_renamed(
+    position: &FilePosition,
+    path: &Path,
+    known_paths: &KnownPaths,
+) -> Option<(FileMatch, FoundFile)> {
     let links = rotated_files::link_chain(path);
     let mut copy = None;
     for found in candidates(path, position.inode) {
@@ -324,10 +328,10 @@ fn find_renamed(position: &FilePosition, path: &Path) -> Option<(FileMatch, Foun
         }
         let Some(id) = FileId::from_path(&found) else { continue };
         let file = (found, id);
-        match match_file(position, &file) {
+        match match_file(position, &file, known_paths) {
             Ok(Some(FileMatch::SameFile)) => return Some((FileMatch::SameFile, file)),
             Ok(Some(FileMatch::SameContent))
-                if is_written_since(position, &file.0) && !is_ambiguous(position, &file.0) =>
+                if is_written_since(position, &file.0) && !is_ambiguous(position, &file.0, known_paths) =>
             {
                 copy = Some((FileMatch::SameContent, file));
             }
@@ -341,7 +345,7 @@ fn find_renamed(position: &FilePosition, path: &Path) -> Option<(FileMatch, Foun
 fn find_moved(position: &FilePosition, known_paths: &KnownPaths) -> Option<(FileMatch, FoundFile)> {
     let path = known_paths.path_of_position(position)?;
     let file = (path.clone(), FileId::from_path(&path)?);
-    let likeness = match_file(position, &file).ok().flatten();
+    let likeness = match_file(position, &file, known_paths).ok().flatten();
     likeness.filter(|likeness| *likeness == FileMatch::SameFile).map(|likeness| (likeness, file))
 }
 
@@ -352,8 +356,8 @@ pub(super) fn moved_file(position: &FilePosition, known_paths: &KnownPaths) -> O
 }
 
 /// Whether the file's content up to the position could be the start of any log.
-pub(super) fn is_ambiguous(position: &FilePosition, path: &Path) -> bool {
-    let head = TextFile::open(path).and_then(|mut file| unwritten_zeros::head(&mut file, FINGERPRINT_LEN));
+fn is_ambiguous(position: &FilePosition, path: &Path, known_paths: &KnownPaths) -> bool {
+    let head = known_paths.open(path).and_then(|mut file| unwritten_zeros::head(&mut file, FINGERPRINT_LEN));
     head.map_or(true, |head| position.is_ambiguous(&head))
 }
 
@@ -362,10 +366,14 @@ struct FileMoved;
 
 /// Picks the best match for a position. Ties go to the first file modified at or after the read, because earlier files
 /// were already read and later ones may merely start the same. Failing that, the newest file wins.
-fn best_match(position: &FilePosition, files: &[FoundFile]) -> Result<Option<(FileMatch, usize)>, FileMoved> {
+fn best_match(
+    position: &FilePosition,
+    files: &[FoundFile],
+    known_paths: &KnownPaths,
+) -> Result<Option<(FileMatch, usize)>, FileMoved> {
     let mut best: Option<(FileMatch, usize)> = None;
     for (at, file) in files.iter().enumerate() {
-        let Some(likeness) = match_file(position, file)? else { continue };
+        let Some(likeness) = match_file(position, file, known_paths)? else { continue };
         let is_better = best.is_none_or(|(other, first)| {
             likeness > other || likeness == other && !is_written_since(position, &files[first].0)
         });
@@ -389,8 +397,12 @@ fn is_written_after(position: &FilePosition, path: &Path) -> bool {
     written >= position.at.saturating_sub(slack)
 }
 
-fn match_file(position: &FilePosition, (path, id): &FoundFile) -> Result<Option<FileMatch>, FileMoved> {
-    let mut file = match TextFile::open(path) {
+fn match_file(
+    position: &FilePosition,
+    (path, id): &FoundFile,
+    known_paths: &KnownPaths,
+) -> Result<Option<FileMatch>, FileMoved> {
+    let mut file = match known_paths.open(path) {
         Ok(file) => file,
         Err(cause) if cause.kind() == io::ErrorKind::NotFound => return Err(FileMoved),
         Err(_) => return Ok(None),
@@ -428,7 +440,7 @@ pub(super) fn successors(
         let replaced = likeness == FileMatch::SameContent && files[at].0 == path;
         files.drain(..at + usize::from(!replaced));
         let mut pending = from_zero(&files);
-        if replaced && !is_ambiguous(position, path) {
+        if replaced && !is_ambiguous(position, path, known_paths) {
             pending[0].start = StartAt::Position(Box::new(position.clone()));
         }
         return (pending, true);

@@ -41,7 +41,7 @@ use super::{rotated_files, unwritten_zeros};
 use crate::checkpoint::machine_id::machine_id;
 use crate::checkpoint::snapshot::SavedPartition;
 use crate::event::{FlushReason, Identity, NO_TIME, Nanos, PartitionId, SECOND, nanos};
-use crate::input::decode::{Framing, SinceFilter, StreamPositions, first_after, sniff};
+use crate::input::decode::{Framing, LineEncoding, SinceFilter, StreamPositions, first_after, sniff};
 use crate::input::idle_timer::{self, IdleTimer};
 use crate::input::sender::{BufferPermit, Position};
 use crate::input::{InlineLane, PartitionSender, PartitionStart, RunMode, SourceSender};
@@ -110,7 +110,7 @@ pub(super) struct TailContext<'a> {
 impl<'a> TailContext<'a> {
     /// Sets the source's options.
     pub(super) fn with_options(self, options: ReadOptions) -> Self {
-        TailContext { options, ..self }
+        TailContext { options, known_paths: KnownPaths::new(options.encoding), ..self }
     }
 
     /// Creates the context of a source whose lines are cut at `max_len` bytes.
@@ -602,7 +602,6 @@ impl Tail {
                 let is_whole = ends_last_line || text < got && open.has_text_after(offset + text as u64)?;
                 if !is_whole || got == 0 {
                     open.unwritten = Some(offset + text as u64).filter(|_| bytes.ends_with(&[0]));
-                    open.file.unread(offset, bytes);
                     let partial_len = if text < got { available } else { got as u64 };
                     open.partial_len = usize::try_from(partial_len).unwrap_or(usize::MAX);
                     return self.handle_eof(cx);
@@ -610,7 +609,6 @@ impl Tail {
                 unwritten_zeros::without_trailing(&bytes[..text])
             }
             None => {
-                open.file.unread(offset, bytes);
                 open.min_read = want.saturating_mul(4).min(cx.max_len + 1).max(want + 1);
                 return Ok(ReadStep::Progress);
             }
@@ -618,7 +616,7 @@ impl Tail {
         let format = open.position.format;
         let (used, ends) = self.split_at_run_end(format, &permit.buffer[..used], cx);
         let Some(open) = self.state.open_mut() else { return Ok(ReadStep::Progress) };
-        open.file.unread(offset + used as u64, &permit.buffer[used..]);
+        open.file.release(offset + used as u64);
         permit.buffer.truncate(used);
         open.position.offset += used as u64;
         if used > 0 {
@@ -665,6 +663,10 @@ impl Tail {
     /// Handles EOF: checks for rotation, truncation and removal.
     fn handle_eof(&mut self, cx: &TailContext<'_>) -> io::Result<ReadStep> {
         self.send_run_boundaries(cx);
+        if !cx.once && self.state.open().is_some_and(|open| open.file.is_unsettled()) {
+            // The file has more lines, which must be read before any successor.
+            return Ok(self.wait_at_eof(cx));
+        }
         if self.is_renamed() {
             return self.handle_renamed_eof(cx);
         }
@@ -710,12 +712,17 @@ impl Tail {
                 return Ok(ReadStep::Progress);
             }
         }
+        Ok(self.wait_at_eof(cx))
+    }
+
+    /// Reports the end of the backlog, if this is the first EOF.
+    fn wait_at_eof(&mut self, cx: &TailContext<'_>) -> ReadStep {
         if std::mem::replace(&mut self.phase, ReadPhase::Live) == ReadPhase::Backlog
             && let (Some(partition), Some(position)) = (self.partition.open_mut(), &self.position)
         {
             partition.sender.catch_up(cx.clock.unix_now(), position.to_lazy());
         }
-        Ok(ReadStep::Idle)
+        ReadStep::Idle
     }
 
     // Container run boundaries: markers keep records of different runs from being joined.
@@ -1080,6 +1087,10 @@ impl Tail {
                 date_orders(self.state.open_mut().map(|open| &mut open.file))
             }),
         };
+        let named = cx.options.encoding;
+        let encoding = self.state.open().map(|open| open.file.line_encoding(named));
+        let encoding = encoding.or(named.is_ascii_compatible().then_some(named)).unwrap_or_default();
+        let decoder = LineEncoding::wrap(decoder, format, encoding);
         let decoder = match self.target.container.as_ref().and_then(|log| log.since) {
             Some(since) => SinceFilter::wrap(decoder, since),
             None => decoder,
@@ -1386,14 +1397,14 @@ impl Tail {
     }
 
     /// Whether a file is a complete or in-progress copy of this log.
-    pub(super) fn is_copied_to(&self, path: &Path) -> bool {
-        let Ok(mut copy) = TextFile::open(path) else { return false };
+    pub(super) fn is_copied_to(&self, path: &Path, cx: &TailContext<'_>) -> bool {
+        let Ok(mut copy) = cx.known_paths.open(path) else { return false };
         let Ok(head) = unwritten_zeros::head(&mut copy, FINGERPRINT_LEN) else { return false };
         if copy.needs_decoding() {
             return false;
         }
         let own =
-            || unwritten_zeros::head(&mut TextFile::open(&self.target.path).ok()?, FINGERPRINT_LEN).ok();
+            || unwritten_zeros::head(&mut cx.known_paths.open(&self.target.path).ok()?, FINGERPRINT_LEN).ok();
         let is_same = self.position.as_ref().is_some_and(|position| {
             position.offset > 0
                 && !position.is_ambiguous(&head)

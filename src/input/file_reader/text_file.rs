@@ -1,8 +1,8 @@
 //! Reads a file's decoded text by offset.
 //!
 //! * A file is *encoded* if it is compressed, UTF-16, or a JSON array of objects, as detected from its first bytes.
-//! * Plain files allow random access. Encoded files are read sequentially, with pushback of unused bytes.
-//! * Any file may grow, including encoded ones: EOF only means that nothing more is written yet.
+//! * Plain files allow random access. Encoded files are read forwards.
+//! * Offsets count the stored bytes of a plain file, and the decoded ones of an encoded file.
 
 use std::cell::{RefCell, RefMut};
 use std::fs::{File, Metadata};
@@ -16,15 +16,17 @@ use super::json_array::ArrayReader;
 use crate::event::{Nanos, SECOND};
 use crate::input::block_index::members;
 use crate::input::decode::reserve;
+use crate::lexer::encoding::TextEncoding;
 use crate::telemetry::Progress;
 pub(crate) use archive::{is_tar, is_zip};
-use compression::{Decompressor, FileFormat, SNIFF_BYTES, TextEncoding};
-use growing_file::GrowingFile;
+use encoded_file::EncodedFile;
+use packing::{FileFormat, SNIFF_BYTES, is_wide};
+use text_window::{PackedFile, READ_AHEAD};
 
 mod archive;
-mod compression;
-mod growing_file;
-mod gzip_member;
+mod encoded_file;
+mod packing;
+mod text_window;
 
 /// Files from this size on are not cached.
 const MAX_CACHED_BYTES: usize = 8 << 10;
@@ -33,6 +35,8 @@ const MAX_CACHED_BYTES: usize = 8 << 10;
 pub(super) struct TextFile {
     file: Arc<File>,
     path: PathBuf,
+    /// The encoding that the user has named, if the file must be decoded before its lines are split.
+    encoding: TextEncoding,
     text: RefCell<TextSource>,
     /// The whole content of a small file; see [`TextFile::cache_head`].
     cached: Option<Vec<u8>>,
@@ -47,7 +51,7 @@ enum TextSource {
     /// Read directly from the file.
     Plain,
     /// Decoded from the file.
-    Encoded(Box<GrowingFile>),
+    Encoded(Box<EncodedFile>),
 }
 
 /// File metadata, with the decoded length as its size.
@@ -72,23 +76,30 @@ impl Deref for TextMetadata {
 }
 
 impl TextFile {
-    /// Opens a file. Fails unless it is a regular file.
+    /// Opens a file in UTF-8, or with a byte order mark. Fails unless it is a regular file.
     pub(super) fn open(path: &Path) -> io::Result<TextFile> {
-        TextFile::new(File::open(path)?, path.to_owned())
+        TextFile::open_as(path, TextEncoding::default())
+    }
+
+    /// Like [`TextFile::open`], for a named encoding. If that keeps ASCII as it is, the lines stay in it.
+    pub(super) fn open_as(path: &Path, encoding: TextEncoding) -> io::Result<TextFile> {
+        let encoding = if encoding.is_ascii_compatible() { TextEncoding::default() } else { encoding };
+        TextFile::new(File::open(path)?, path.to_owned(), encoding)
     }
 
     /// Wraps an open file.
     pub(super) fn from_file(file: File) -> io::Result<TextFile> {
-        TextFile::new(file, PathBuf::new())
+        TextFile::new(file, PathBuf::new(), TextEncoding::default())
     }
 
-    fn new(file: File, path: PathBuf) -> io::Result<TextFile> {
+    fn new(file: File, path: PathBuf, encoding: TextEncoding) -> io::Result<TextFile> {
         if !file.metadata()?.is_file() {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "is not a regular file"));
         }
         let body = TextFile {
             file: Arc::new(file),
             path,
+            encoding,
             text: RefCell::new(TextSource::Unknown),
             cached: None,
             progress: None,
@@ -101,7 +112,7 @@ impl TextFile {
     pub(super) fn count_failures_in(&mut self, progress: &Arc<Progress>) {
         self.progress = Some(progress.clone());
         if let TextSource::Encoded(encoded) = self.text.get_mut() {
-            encoded.count_failures_in(progress);
+            encoded.progress = Some(progress.clone());
         }
     }
 
@@ -110,25 +121,38 @@ impl TextFile {
         let mut text = self.text.borrow_mut();
         if let TextSource::Encoded(encoded) = &mut *text {
             encoded.poll()?;
-            if encoded.is_rewritten_unread() {
+            if encoded.is_rewritten() && encoded.read_to == 0 {
                 *text = TextSource::Unknown;
             }
         }
         if matches!(*text, TextSource::Unknown) {
             let head = self.raw_head(SNIFF_BYTES)?;
-            archive::refuse(&head, None)?;
-            *text = match FileFormat::detect(&head) {
+            archive::refuse(&head)?;
+            *text = match FileFormat::detect(&head, self.encoding) {
                 FileFormat::Unknown => TextSource::Unknown,
                 FileFormat::Plain => TextSource::Plain,
-                FileFormat::Encoded(encoding) => {
-                    archive::refuse(&growing_file::peek(&self.file, encoding, SNIFF_BYTES), Some(encoding))?;
-                    let mut growing = GrowingFile::new(self.file.clone(), self.path.clone(), encoding);
-                    self.progress.iter().for_each(|progress| growing.count_failures_in(progress));
-                    TextSource::Encoded(Box::new(growing))
+                FileFormat::Encoded(packing) => {
+                    let source = PackedFile { file: self.file.clone(), packing, encoding: self.encoding };
+                    archive::refuse(&unpacked_head(&source))?;
+                    let mut encoded = EncodedFile::new(source, self.path.clone())?;
+                    encoded.progress = self.progress.clone();
+                    TextSource::Encoded(Box::new(encoded))
                 }
             };
         }
         Ok(text)
+    }
+
+    /// The encoding of the lines that reads return, if the user has named `encoding`.
+    pub(super) fn line_encoding(&self, encoding: TextEncoding) -> TextEncoding {
+        if encoding.is_utf8() || !encoding.is_ascii_compatible() {
+            return TextEncoding::default();
+        }
+        let head = match &*self.text.borrow() {
+            TextSource::Encoded(encoded) => unpacked_head(&encoded.window.source),
+            TextSource::Plain | TextSource::Unknown => self.raw_head(SNIFF_BYTES).unwrap_or_default(),
+        };
+        if TextEncoding::from_mark(&head).is_some() { TextEncoding::default() } else { encoding }
     }
 
     /// Reads a small file once for the following calls of [`TextFile::head`], which see no change to the file until
@@ -154,14 +178,27 @@ impl TextFile {
     /// The text to expose while the encoding is unknown.
     fn undetected_text(&self) -> io::Result<Vec<u8>> {
         let mut head = self.raw_head(SNIFF_BYTES)?;
-        head.truncate(head.trim_ascii_end().len());
+        head.truncate(if is_wide(&head, self.encoding) { 0 } else { head.trim_ascii_end().len() });
         Ok(head)
     }
 
     /// Whether encoded data remains, so that the length is unknown and only sequential reads work. A fully decoded file
     /// behaves like a plain one.
     pub(super) fn needs_decoding(&self) -> bool {
-        matches!(&*self.text.borrow(), TextSource::Encoded(packed) if !packed.is_fully_decoded())
+        matches!(&*self.text.borrow(), TextSource::Encoded(encoded) if !encoded.window.has_ended)
+    }
+
+    /// Whether an encoded file seems to be being written. Its next lines are available once it has stopped growing.
+    pub(super) fn is_unsettled(&self) -> bool {
+        matches!(&*self.text.borrow(), TextSource::Encoded(encoded) if encoded.is_unsettled())
+    }
+
+    /// Whether an encoded file has lost the text that was read. `None` for other files, which the caller compares.
+    pub(super) fn is_rewritten(&self) -> Option<bool> {
+        match &*self.text.borrow() {
+            TextSource::Encoded(encoded) => Some(encoded.is_rewritten()),
+            TextSource::Plain | TextSource::Unknown => None,
+        }
     }
 
     /// Whether the text is stored as it is, so that a read at any offset is cheap.
@@ -194,7 +231,7 @@ impl TextFile {
     pub(super) fn metadata(&self) -> io::Result<TextMetadata> {
         let file = self.file.metadata()?;
         let size = match &*self.text.borrow() {
-            TextSource::Encoded(encoded) => encoded.size(file.size()),
+            TextSource::Encoded(encoded) => encoded.size(),
             _ => file.size(),
         };
         Ok(TextMetadata { file, size })
@@ -229,7 +266,10 @@ impl TextFile {
             }
             TextSource::Encoded(encoded) => {
                 out.clear();
-                encoded.read_at(offset, limit, out)
+                let text = encoded.window.read(offset, limit)?;
+                reserve(out, text.len())?;
+                out.extend_from_slice(text);
+                Ok(out.len())
             }
         }
     }
@@ -242,10 +282,12 @@ impl TextFile {
         text.filter(|text| *text > offset)
     }
 
-    /// Pushes back the unused end of the last read: `bytes`, which start at `offset`.
-    pub(super) fn unread(&mut self, offset: u64, bytes: &[u8]) {
+    /// Frees the decoded text before `offset`, which has been delivered.
+    pub(super) fn release(&mut self, offset: u64) {
         if let TextSource::Encoded(encoded) = self.text.get_mut() {
-            encoded.unread(offset, bytes);
+            encoded.read_to = offset;
+            encoded.window.forget_before(offset);
+            encoded.window.text.shrink_to(READ_AHEAD);
         }
     }
 
@@ -273,45 +315,50 @@ fn read_full(file: &File, offset: u64, out: &mut [u8]) -> io::Result<usize> {
     Ok(have)
 }
 
-/// Wraps a stream in a decoder for any encoding that a file may have. Plain text passes through unbuffered.
+/// The first decompressed bytes of a file. The regular read reports damaged and incomplete data.
+fn unpacked_head(source: &PackedFile) -> Vec<u8> {
+    let mut head = Vec::new();
+    drop(source.bytes_from(0).and_then(|bytes| bytes.take(SNIFF_BYTES as u64).read_to_end(&mut head)));
+    head
+}
+
+/// Like [`decode_stream_as`], for UTF-8 or text with a byte order mark.
 pub fn decode_stream(raw: impl Read + Send + 'static) -> io::Result<Box<dyn Read + Send>> {
-    let (text, encoding) = with_decoder(raw)?;
-    refuse_archive(text, encoding)
+    decode_stream_as(raw, TextEncoding::default())
 }
 
-/// Like [`decode_stream`], but passes an archive on.
-pub(crate) fn decompress_stream(raw: impl Read + Send + 'static) -> io::Result<Box<dyn Read + Send>> {
-    Ok(with_decoder(raw)?.0)
-}
-
-fn with_decoder(
-    mut raw: impl Read + Send + 'static,
-) -> io::Result<(Box<dyn Read + Send>, Option<TextEncoding>)> {
-    let head = read_head(&mut raw, |head| FileFormat::detect(head) != FileFormat::Unknown)?;
-    let form = FileFormat::detect(&head);
-    let raw = Cursor::new(head).chain(raw);
-    Ok(match form {
-        FileFormat::Encoded(encoding) => {
-            (Box::new(ArrayReader::new(Decompressor::new(encoding, raw, None))), Some(encoding))
-        }
-        FileFormat::Plain | FileFormat::Unknown => (Box::new(raw), None),
-    })
-}
-
-/// The longest signature at the start of an archive.
-const MAX_SIGNATURE_LEN: usize = 6;
-
-/// Returns the stream unless it is an archive. Waits for no more than the first line.
-fn refuse_archive(
-    mut text: impl Read + Send + 'static,
-    outer: Option<TextEncoding>,
+/// Decodes a stream in any format that a file may have, and refuses an archive. Waits for no more than the first line.
+pub(crate) fn decode_stream_as(
+    raw: impl Read + Send + 'static,
+    encoding: TextEncoding,
 ) -> io::Result<Box<dyn Read + Send>> {
+    /// The longest signature at the start of an archive.
+    const MAX_SIGNATURE_LEN: usize = 6;
+
+    let mut text = decompress_stream(raw, encoding)?;
     // A log's first line may never end. An archive is written in blocks, the first of which has zeros.
-    let is_plain_text =
-        |head: &[u8]| outer.is_none() && head.len() >= MAX_SIGNATURE_LEN && !head.contains(&0);
-    let head = read_head(&mut text, |head| head.contains(&b'\n') || is_plain_text(head))?;
-    archive::refuse(&head, outer)?;
+    let is_text = |head: &[u8]| head.len() >= MAX_SIGNATURE_LEN && !head.contains(&0);
+    let head = read_head(&mut text, |head| head.contains(&b'\n') || is_text(head))?;
+    archive::refuse(&head)?;
     Ok(Box::new(Cursor::new(head).chain(text)))
+}
+
+/// Like [`decode_stream_as`], but passes an archive on. Plain UTF-8 passes through unbuffered.
+pub(crate) fn decompress_stream(
+    mut raw: impl Read + Send + 'static,
+    encoding: TextEncoding,
+) -> io::Result<Box<dyn Read + Send>> {
+    let head = read_head(&mut raw, |head| FileFormat::detect(head, encoding) != FileFormat::Unknown)?;
+    let format = FileFormat::detect(&head, encoding);
+    let is_utf8 = TextEncoding::from_mark(&head).unwrap_or(encoding).is_utf8();
+    let raw = Cursor::new(head).chain(raw);
+    Ok(match format {
+        FileFormat::Encoded(packing) => {
+            Box::new(ArrayReader::new(encoding.to_reader(packing.decompress(raw)?)))
+        }
+        FileFormat::Plain | FileFormat::Unknown if is_utf8 => Box::new(raw),
+        FileFormat::Plain | FileFormat::Unknown => Box::new(encoding.to_reader(raw)),
+    })
 }
 
 /// Reads until `is_enough` accepts the bytes, up to [`SNIFF_BYTES`] or EOF.

@@ -84,8 +84,7 @@ pub(super) fn skip(file: &mut TextFile, offset: u64) -> io::Result<AfterZeros> {
     Ok(AfterZeros::Zeros(at))
 }
 
-/// The first bytes of the text, without surrounding unwritten zeros. The next read of an encoded file starts at its
-/// beginning.
+/// The first bytes of the text, without surrounding unwritten zeros.
 pub(super) fn head(file: &mut TextFile, limit: usize) -> io::Result<Vec<u8>> {
     // Read extra bytes to see whether trailing zeros are part of a long run.
     let enough = limit + MIN_RUN;
@@ -94,9 +93,6 @@ pub(super) fn head(file: &mut TextFile, limit: usize) -> io::Result<Vec<u8>> {
         match skip(file, 0)? {
             AfterZeros::Text(at) => drop(file.read_at(at, enough, &mut head)?),
             AfterZeros::End(_) | AfterZeros::Zeros(_) => head.clear(),
-        }
-        if file.needs_decoding() {
-            file.head(1)?;
         }
     }
     if head.len() < enough {

@@ -4,6 +4,7 @@ use crate::config::document::Node;
 use crate::config::pipeline_file::is_name_char;
 use crate::event::is_container_id;
 use crate::event::pod::POD_FIELDS;
+use crate::lexer::encoding::TextEncoding;
 use crate::sources::container_files::is_docker_path;
 
 use super::condition::Predicate;
@@ -169,13 +170,33 @@ impl<'a> FilebeatInput<'a> {
         if self.discovery.is_some() {
             self.check_reads_container_log();
         }
-        let is_detected = |name: &str| name == "plain" || name.to_lowercase().starts_with("utf");
-        if let Some(encoding) =
-            self.section.get("encoding").filter(|name| self.kind != "kafka" && !is_detected(name.resolved()))
-        {
-            encoding.refuse("mcpp reads UTF-8 and UTF-16; convert the logs");
-        }
+        // Reports an encoding that the source cannot have.
+        self.encoding();
         out
+    }
+
+    /// The source's `encoding`, unless it is UTF-8.
+    fn encoding(&self) -> Option<Node> {
+        let setting = self.section.get("encoding").filter(|_| self.kind != "kafka")?;
+        let name = setting.resolved().to_lowercase();
+        let label = match name.trim_end_matches("-bom") {
+            // The mark names the encoding.
+            "plain" | "nop" | "utf-16" => return None,
+            "koi8r" => "koi8-r".to_owned(),
+            "koi8u" => "koi8-u".to_owned(),
+            label => label.replace("windows", "windows-").replace("--", "-"),
+        };
+        match TextEncoding::parse(&label) {
+            Ok(encoding) if encoding.is_utf8() => {}
+            Ok(encoding) if matches!(self.kind, "file" | "stdin") => {
+                return Some(setting.locate(text(encoding.name().to_owned())));
+            }
+            Ok(_) => {
+                setting.refuse("only plain files and standard input can have another encoding than UTF-8")
+            }
+            Err(_) => setting.refuse("mcpp does not know this encoding; convert the logs with `iconv`"),
+        }
+        None
     }
 
     fn reads_files(&self) -> bool {
@@ -238,6 +259,7 @@ impl<'a> FilebeatInput<'a> {
                 ]
             }
         };
+        settings.push(("encoding", self.encoding()));
         settings.push(("verbatim", self.lines.is_verbatim().then(|| flag(true))));
         settings.push(("longest_line", Some(self.lines.max_bytes())));
         settings

@@ -1,5 +1,6 @@
 //! Reads the servers from the clients' configuration files. It never writes them, and never keeps `env` or `headers`.
 
+use crate::lexer::encoding::TextEncoding;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Read as _;
@@ -80,12 +81,12 @@ impl UserFolders {
 }
 
 fn read(path: &Path, pointer: &str, client: DesktopClient) -> Result<Vec<ServerEntry>, String> {
-    let mut text = String::new();
-    let length = File::open(path).and_then(|file| file.take(MAX_BYTES).read_to_string(&mut text));
+    let mut bytes = Vec::new();
+    let length = File::open(path).and_then(|file| file.take(MAX_BYTES).read_to_end(&mut bytes));
     if length.map_err(|error| format!("cannot read it: {error}"))? as u64 == MAX_BYTES {
         return Err(format!("it has {} MiB or more", MAX_BYTES >> 20));
     }
-    let text = text.trim_start_matches('\u{feff}');
+    let text = &*TextEncoding::default().decode_file(&bytes).ok_or("cannot read it: it is not UTF-8 text")?;
     let root: Result<Value, String> = match client {
         _ if text.trim().is_empty() => Ok(Value::Null),
         DesktopClient::Cursor | DesktopClient::VsCode => {

@@ -13,6 +13,7 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use super::mode;
+use crate::lexer::encoding::without_mark;
 use crate::sorting::IntoMap as _;
 
 const HEADER: &str = "mcpp rotated files 1\n";
@@ -69,8 +70,8 @@ impl Manifest {
             return Ok(None);
         }
 
-        let text = String::from_utf8_lossy(&bytes).replace("\r\n", "\n");
-        let Some(lines) = text.trim_start_matches('\u{feff}').strip_prefix(HEADER) else {
+        let text = String::from_utf8_lossy(without_mark(&bytes)).replace("\r\n", "\n");
+        let Some(lines) = text.strip_prefix(HEADER) else {
             let message = format!("{shown} is not this version's list of rotated files; move it away");
             return Err(io::Error::new(io::ErrorKind::InvalidData, message));
         };

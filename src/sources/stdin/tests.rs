@@ -6,6 +6,7 @@ fn read(input: &'static [u8], id: Option<&str>) -> crate::input::file_reader::te
         id: id.map(str::to_owned),
         deployment: Some("demo".to_owned()),
         verbatim: false,
+        encoding: TextEncoding::default(),
         max_line_bytes: 128 << 10,
     };
     run_with(move |emit, shutdown, handle| stdin.read(input, emit, false, &shutdown, &handle))
@@ -75,6 +76,7 @@ fn ids_are_independent_of_read_sizes() {
         id: Some("x".to_owned()),
         deployment: Some("demo".to_owned()),
         verbatim: false,
+        encoding: TextEncoding::default(),
         max_line_bytes: 128 << 10,
     };
     let slowly =

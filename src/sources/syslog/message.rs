@@ -8,6 +8,7 @@ use crate::event::time_resolution::{DefaultZone, ZoneState, resolve};
 use crate::event::{Level, NO_TIME, Nanos, Origin, OutputStream, SECOND, Value, template_of};
 use crate::grammar::formats::{FieldValue, LineTime, ParsedLine, parse_syslog_header};
 use crate::input::receiver::relayed_lines::{Line, LineOrigin, Lines, MAX_ENVELOPE_BYTES, to_name};
+use crate::lexer::encoding::without_mark;
 use crate::sources::container_files::container_origin;
 use crate::telemetry::receive_counters::RECEIVE;
 use crate::text::ndjson;
@@ -61,7 +62,7 @@ impl Converter {
         }
 
         let text = &message[start.unwrap_or(0)..];
-        let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
+        let text = without_mark(text);
         let line = Line { text, is_json: false, is_truncated, stream: self.stream, time: now - self.delay };
         let has_structured_data = message[..start.unwrap_or(0)].trim_ascii_end().ends_with(b"]");
         if text.trim_ascii().is_empty() && self.stream == OutputStream::None && has_structured_data {

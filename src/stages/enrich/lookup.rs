@@ -24,6 +24,9 @@ const FORMATS: &str = r#"write CSV with a header row, or JSON such as {"KEY": {"
 pub struct TableSettings {
     /// Path relative to the pipeline file's directory.
     file: String,
+    /// The [encoding](inputs.md#encodings) of a file without a byte order mark, such as `windows-1252`. Default: UTF-8.
+    #[serde(default)]
+    encoding: Option<String>,
     /// The field of the event to look up, for example `deployment`.
     key: String,
     /// The column to match against. Default: the column named like the field, else the first CSV column, else the keys
@@ -74,7 +77,8 @@ impl LookupTable {
     pub fn read(lookup: &TableSettings, settings: &Settings<'_>, diags: &mut Diags) -> Option<LookupTable> {
         let location = |name: &str| settings.range_at(&["lookup", name]);
         let key_column = lookup.on.as_deref().unwrap_or(&lookup.key);
-        let (file, rows) = match TableFile::read(&lookup.file, key_column, settings) {
+        let encoding = settings.encoding_at(&["lookup", "encoding"], lookup.encoding.as_deref(), diags)?;
+        let (file, rows) = match TableFile::read(&lookup.file, encoding, key_column, settings) {
             Ok(read) => read,
             Err(reason) => {
                 diags.error(location("file"), reason, "this file", None);

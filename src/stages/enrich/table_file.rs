@@ -1,5 +1,6 @@
 //! The file of a lookup table: CSV or JSON. It stays in memory as text, and a row is decoded when it is needed.
 
+use std::borrow::Cow;
 use std::fmt;
 
 use serde::Deserializer as _;
@@ -9,7 +10,7 @@ use serde_json::{Deserializer, Map, Value as Json};
 
 use crate::config::Settings;
 use crate::event::{Constant, FieldType};
-use crate::lexer::windows_1252;
+use crate::lexer::encoding::TextEncoding;
 
 use super::{csv, type_of};
 
@@ -44,13 +45,19 @@ impl TableFile {
     /// Reads a file and lists its rows. `key_column` is a name that a CSV header is expected to have.
     pub fn read(
         path: &str,
+        encoding: TextEncoding,
         key_column: &str,
         settings: &Settings<'_>,
     ) -> Result<(TableFile, Vec<RowOffset>), String> {
         let too_large = || format!("{path} has 4 GiB or more; remove unused rows and columns");
         let bytes = settings.read_file_within(path, RowOffset::MAX.into())?.ok_or_else(too_large)?;
-        let text =
-            decode_text(bytes).ok_or_else(|| format!("{path} has an unknown encoding; save it as UTF-8"))?;
+        let Some(text) = encoding.decode_file(&bytes).map(Cow::into_owned) else {
+            let name = TextEncoding::from_mark(&bytes).unwrap_or(encoding).name();
+            return Err(format!(
+                "{path} has bytes that are not {name}; name its encoding, as in `encoding: windows-1252`"
+            ));
+        };
+        drop(bytes);
         RowOffset::try_from(text.len()).map_err(|_| too_large())?;
         TableFile::parse(text, key_column).map_err(|reason| format!("{path}: {reason}"))
     }
@@ -58,10 +65,9 @@ impl TableFile {
     fn parse(text: String, key_column: &str) -> Result<(TableFile, Vec<RowOffset>), String> {
         let mut rows = Vec::new();
         let offset = |row: &str| (row.as_ptr().addr() - text.as_ptr().addr()) as RowOffset;
-        let body = text.trim_start_matches('\u{feff}');
-        let json = skip_comments(body);
+        let json = skip_comments(&text);
         if !json.trim_start().starts_with(['[', '{']) {
-            let layout = csv::scan(body, key_column, |row| rows.push(offset(row)))?;
+            let layout = csv::scan(&text, key_column, |row| rows.push(offset(row)))?;
             let format = TableFormat::Csv { separator: layout.separator };
             return Ok((TableFile { text, format, names: layout.header, types: Vec::new() }, rows));
         }
@@ -197,27 +203,4 @@ pub fn constant(json: &Json) -> Option<Constant> {
         },
         Json::Array(_) | Json::Object(_) => Constant::Json(json.to_string().into()),
     })
-}
-
-/// Decodes UTF-8, Windows-1252, or UTF-16 with a byte order mark.
-fn decode_text(bytes: Vec<u8>) -> Option<String> {
-    let unit = match bytes[..] {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        _ => return windows_1252::decode(&bytes).or_else(|| String::from_utf8(bytes).ok()),
-    };
-    let units: Option<Vec<u16>> = bytes.chunks(2).map(|pair| pair.try_into().ok().map(unit)).collect();
-    String::from_utf16(&units?).ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn windows_encodings_are_decoded() {
-        for bytes in [&b"K\xf6"[..], b"K\xc3\xb6", b"\xff\xfeK\0\xf6\0", b"\xfe\xff\0K\0\xf6"] {
-            assert_eq!(decode_text(bytes.to_vec()).unwrap().trim_start_matches('\u{feff}'), "Kö");
-        }
-    }
 }

@@ -138,8 +138,7 @@ proptest! {
         input.push(b'\n');
         let (rows, _) = decode(&LineDecoder::new(PrefixLayout::default(), 1 << 20), Identity::File, &input, step);
         let texts: Vec<_> = rows.iter().map(|r| r.text.clone()).collect();
-        let converted = |line: Vec<u8>| windows_1252::decode(&line).map_or(line, String::into_bytes);
-        prop_assert_eq!(texts, lines.into_iter().map(converted).collect::<Vec<_>>());
+        prop_assert_eq!(texts, lines);
     }
 
     #[test]

@@ -14,7 +14,6 @@ use super::super::file_owners::parent_key;
 use super::super::file_position::{FINGERPRINT_LEN, FileId, FilePosition, Fingerprint};
 use super::super::gaps::Gap;
 use super::super::tail::{self, Tail};
-use super::super::text_file::TextFile;
 use super::super::{dir_index, resume, rotated_files, unwritten_zeros};
 use super::{FileServer, FileTarget, MAX_RENAMED_FILES, SlotState, TailContext, TailSlot};
 use crate::event::{Nanos, SECOND};
@@ -349,7 +348,7 @@ impl FileServer {
         }
         let before = path.file_name().and_then(|name| rotated_files::guess_original_name(name.to_str()?));
         let at = before.and_then(|before| self.paths.get(path.with_file_name(before).as_path()));
-        at.is_some_and(|at| self.tails[*at].tail.is_copied_to(path))
+        at.is_some_and(|at| self.tails[*at].tail.is_copied_to(path, cx))
     }
 
     /// Whether a compressed file is a copy of a log that is still being read. Once that partition finishes its file,
@@ -363,7 +362,7 @@ impl FileServer {
         if rotated_files::uncompressed_path(path).is_none() {
             return false;
         }
-        let Ok(mut file) = TextFile::open(path) else { return false };
+        let Ok(mut file) = cx.known_paths.open(path) else { return false };
         if cx.owners.position_in_copy(&mut file).is_ok_and(|left| left.is_some()) {
             return false;
         }
@@ -523,7 +522,7 @@ impl FileServer {
         for path in
             self.group(&all, cx).0.into_iter().filter(|path| rotated_files::uncompressed_path(path).is_some())
         {
-            let read = TextFile::open(&path).and_then(|mut file| cx.owners.position_in_copy(&mut file));
+            let read = cx.known_paths.open(&path).and_then(|mut file| cx.owners.position_in_copy(&mut file));
             if read.is_ok_and(|position| position.is_some())
                 && FileId::from_path(&path).is_some_and(|id| cx.owners.owner(id).is_none())
                 && let Some(target) = self.provider.describe(&path, Vec::new())

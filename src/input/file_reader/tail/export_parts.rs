@@ -53,6 +53,7 @@ impl Tail {
     ) -> Option<Vec<ExportPart>> {
         let is_splittable = !cx.sender.part_lanes().is_empty()
             && !cx.options.verbatim
+            && cx.options.encoding.is_utf8()
             && self.files.is_empty()
             && self.needed.is_none()
             && self.format == Some(Framing::Lines(Default::default()));

@@ -8,7 +8,6 @@ use std::fs;
 use super::super::file_position::FileId;
 use super::super::gaps::Gap;
 use super::super::resume;
-use super::super::text_file::TextFile;
 use super::{Tail, TailContext};
 
 /// The most files that are remembered.
@@ -41,7 +40,7 @@ impl Tail {
         }
 
         // A longer copy, as rsync writes it, has the text of those before it.
-        let head = TextFile::open(&self.target.path).and_then(|mut file| file.head(COMPARED_BYTES));
+        let head = cx.known_paths.open(&self.target.path).and_then(|mut file| file.head(COMPARED_BYTES));
         let is_copy = head.is_ok_and(|head| {
             open.file.head(COMPARED_BYTES).is_ok_and(|own| !own.is_empty() && head.starts_with(&own))
         });

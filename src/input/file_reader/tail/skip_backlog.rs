@@ -18,6 +18,10 @@ const SEARCH_SPEEDUP: u64 = 64;
 impl Tail {
     /// Applies the run's backlog limit before the first file is opened. Returns `None` if nothing is skipped.
     pub(super) fn skip_backlog(&mut self, cx: &TailContext<'_>) -> Option<()> {
+        // Searches and trials read UTF-8.
+        if !cx.options.encoding.is_utf8() {
+            return None;
+        }
         let is_unread = |file: &PendingFile| matches!(file.start, StartAt::Zero);
         let limit =
             cx.sender.backlog_limit().filter(|_| self.position.is_none() && self.state.open().is_none())?;

@@ -25,6 +25,7 @@ impl Tail {
     /// Whether the log has newer text, which the tail reads after a grace period.
     pub(in super::super) fn waits_to_switch(&self) -> bool {
         self.rotation.replaced_since.is_some()
+            || self.state.open().is_some_and(|open| open.file.is_unsettled())
             || self.overwritten.as_ref().is_some_and(|overwritten| overwritten.since.is_some())
     }
 
@@ -104,7 +105,7 @@ impl RestCount<'_> {
     /// Adds a file's text from `offset` on.
     fn add(&mut self, file: &mut TextFile, offset: u64) -> io::Result<()> {
         let bytes = file.available(offset)?;
-        if bytes > 0 && file.needs_decoding() {
+        if bytes > 0 && file.needs_decoding() || file.is_unsettled() {
             return Err(io::Error::other("the size of encoded text is unknown"));
         }
         self.bytes += bytes;

@@ -2,8 +2,6 @@
 
 use std::io;
 
-use super::compression::TextEncoding;
-
 /// Offset of the magic in a tar header.
 const TAR_MAGIC_AT: usize = 257;
 
@@ -18,30 +16,13 @@ pub(crate) fn is_zip(head: &[u8]) -> bool {
     matches!(head, [b'P', b'K', 3, 4, ..] | [b'P', b'K', 5, 6, ..])
 }
 
-/// Fails if `head` starts an unsupported format. `outer` is the encoding that `head` was decoded from.
-pub(super) fn refuse(head: &[u8], outer: Option<TextEncoding>) -> io::Result<()> {
-    let is_compressed = matches!(
-        outer,
-        Some(TextEncoding::Gzip | TextEncoding::Zstd | TextEncoding::Xz | TextEncoding::Bzip2)
-    );
-    if is_compressed && matches!(head, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) {
-        return Err(io::Error::new(
-            io::ErrorKind::InvalidData,
-            "compressed UTF-16 is not supported; unpack the file",
-        ));
-    }
-
+/// Fails if `head` starts an unsupported format.
+pub(super) fn refuse(head: &[u8]) -> io::Result<()> {
     let (name, command) = match head {
         _ if is_zip(head) => ("zip", "unzip"),
         [b'7', b'z', 0xbc, 0xaf, 0x27, 0x1c, ..] => ("7z", "7z x"),
         [0x04, 0x22, 0x4d, 0x18, ..] => ("lz4", "lz4 -d"),
-        _ if is_tar(head) => match outer {
-            Some(TextEncoding::Gzip) => ("tar.gz", "tar -xzf"),
-            Some(TextEncoding::Zstd) => ("tar.zst", "tar --zstd -xf"),
-            Some(TextEncoding::Xz) => ("tar.xz", "tar -xJf"),
-            Some(TextEncoding::Bzip2) => ("tar.bz2", "tar -xjf"),
-            _ => ("tar", "tar -xf"),
-        },
+        _ if is_tar(head) => ("tar", "tar -xf"),
         _ => return Ok(()),
     };
     let message = format!("the {name} format is not supported; unpack it with `{command} FILE`");

@@ -3,7 +3,7 @@ use std::io::Write;
 
 use proptest::prelude::*;
 
-use super::compression::TextEncoding;
+use super::packing::Packing;
 use super::*;
 
 fn gzip(text: &[u8]) -> Vec<u8> {
@@ -39,7 +39,7 @@ impl Reader {
             let most = want.min(usize::try_from(available).unwrap_or(usize::MAX));
             let got = self.body.read_at(self.offset, most, &mut bytes).unwrap();
             let used = memchr::memrchr(b'\n', &bytes).map_or(0, |at| at + 1);
-            self.body.unread(self.offset + used as u64, &bytes[used..]);
+            self.body.release(self.offset + used as u64);
             self.text += std::str::from_utf8(&bytes[..used]).unwrap();
             self.offset += used as u64;
             if used == 0 && (got < most || got as u64 == available) {
@@ -49,25 +49,31 @@ impl Reader {
             want = if used == 0 { want * 4 } else { limit };
         }
     }
+
+    /// Reads on until the file has stopped growing.
+    fn read_settled(&mut self, limit: usize) -> &str {
+        self.read(limit);
+        while self.body.is_unsettled() {
+            std::thread::sleep(std::time::Duration::from_millis(50));
+            self.read(limit);
+        }
+        self.read(limit)
+    }
 }
 
 #[test]
 fn encoding_is_detected_from_the_first_bytes() {
-    let little = utf16("one\n", false);
-    let big = utf16("one\n", true);
-    let cases: [(&[u8], FileFormat); 24] = [
+    let unmarked = utf16("one\n", false);
+    let cases: [(&[u8], FileFormat); 21] = [
         (b"", FileFormat::Unknown),
         (b"\x1f", FileFormat::Unknown),
-        (b"\x1f\x8b", FileFormat::Encoded(TextEncoding::Gzip)),
+        (b"\x1f\x8b", FileFormat::Encoded(Packing::Gzip)),
         (b"\x28\xb5\x2f", FileFormat::Unknown),
-        (b"\x28\xb5\x2f\xfd", FileFormat::Encoded(TextEncoding::Zstd)),
-        (b"\xff\xfe", FileFormat::Encoded(TextEncoding::LittleEndian)),
-        (b"\xfe\xff\0a", FileFormat::Encoded(TextEncoding::BigEndian)),
-        (&little, FileFormat::Encoded(TextEncoding::LittleEndian)),
-        (&big, FileFormat::Encoded(TextEncoding::BigEndian)),
-        (&little[..3], FileFormat::Unknown),
-        (b"a\0b", FileFormat::Unknown),
-        (b"a\0bc", FileFormat::Plain),
+        (b"\x28\xb5\x2f\xfd", FileFormat::Encoded(Packing::Zstd)),
+        (b"\xff\xfe", FileFormat::Unknown),
+        (b"\xfe\xff\0a", FileFormat::Encoded(Packing::Wide)),
+        (&unmarked, FileFormat::Plain),
+        (b"BZh9 is text", FileFormat::Plain),
         (b"\0\0\0\0", FileFormat::Plain),
         (b"\n\0a\0", FileFormat::Plain),
         (b"one", FileFormat::Plain),
@@ -76,32 +82,37 @@ fn encoding_is_detected_from_the_first_bytes() {
         (b"[]\n", FileFormat::Unknown),
         (b"[] one", FileFormat::Plain),
         (b"[ {", FileFormat::Unknown),
-        (b"[ { \"", FileFormat::Encoded(TextEncoding::Array)),
+        (b"[ { \"", FileFormat::Encoded(Packing::Array)),
         (b"[1", FileFormat::Plain),
         (b"[2026-01-27] one\n", FileFormat::Plain),
         (b"{\"a\":1}\n", FileFormat::Plain),
     ];
     for (head, form) in cases {
-        assert_eq!(FileFormat::detect(head), form, "{:?}", String::from_utf8_lossy(head));
+        assert_eq!(
+            FileFormat::detect(head, TextEncoding::default()),
+            form,
+            "{:?}",
+            String::from_utf8_lossy(head)
+        );
     }
 }
 
 #[test]
-fn an_array_whose_last_bracket_is_replaced_is_followed() {
+fn an_array_whose_last_bracket_is_replaced_is_read_on() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.json");
     for wide in [false, true] {
         let coded = |text: &str| if wide { utf16(text, false) } else { text.as_bytes().to_vec() };
-        fs::write(&path, coded("[\n{\"n\": 1}\n]\n")).unwrap();
+        fs::write(&path, coded("\u{feff}[\n{\"n\": 1}\n]\n")).unwrap();
         let mut reader = Reader::open(&path);
         assert_eq!(reader.read(100), "{\"n\": 1}\n");
         for n in 2..200 {
             let file = OpenOptions::new().write(true).open(&path).unwrap();
             let end = file.metadata().unwrap().size() - coded("\n]\n").len() as u64;
             file.write_all_at(&coded(&format!(",\n{{\"n\": {n}}}\n]\n")), end).unwrap();
-            let expected: String = (1..=n).map(|n| format!("{{\"n\": {n}}}\n")).collect();
-            assert_eq!(reader.read(100), expected);
         }
+        let expected: String = (1..200).map(|n| format!("{{\"n\": {n}}}\n")).collect();
+        assert_eq!(reader.read_settled(100), expected);
     }
 }
 
@@ -110,16 +121,16 @@ fn rewritten_file_is_detected() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("a.log");
     let text = |word: &str| (0..99).map(|n| format!("{word} {n}\n")).collect::<String>();
-    fs::write(&path, utf16(&text("one"), false)).unwrap();
-    let mut reader = Reader::open(&path);
-    assert_eq!(reader.read(1000).len(), text("one").len());
-    fs::write(&path, utf16(&(text("two") + &text("two")), false)).unwrap();
-    assert_eq!(reader.read(1000).len(), text("one").len());
-    // A brief mismatch is tolerated: the same content may be being copied over it.
-    assert!(reader.body.metadata().unwrap().size() >= reader.offset);
-    std::thread::sleep(std::time::Duration::from_millis(2100));
-    assert_eq!(reader.read(1000).len(), text("one").len());
-    assert_eq!(reader.body.metadata().unwrap().size(), 0);
+    let wide = |text: String| utf16(&format!("\u{feff}{text}"), false);
+    let compressed = |text: String| gzip(text.as_bytes());
+    for pack in [wide as fn(String) -> Vec<u8>, compressed] {
+        fs::write(&path, pack(text("one"))).unwrap();
+        let mut reader = Reader::open(&path);
+        assert_eq!(reader.read(1000), text("one"));
+        fs::write(&path, pack(text("two") + &text("two"))).unwrap();
+        assert_eq!(reader.read_settled(1000), text("one"));
+        assert_eq!(reader.body.is_rewritten(), Some(true));
+    }
 }
 
 #[test]
@@ -133,16 +144,16 @@ fn restarted_copy_resumes_at_the_same_offset() {
     let first = reader.read(10_000).len();
     assert!(first > 10_000 && text.starts_with(&reader.text));
     fs::write(&path, &compressed[..compressed.len() / 4]).unwrap();
-    assert_eq!(reader.read(10_000).len(), first);
+    assert_eq!(reader.read_settled(10_000).len(), first);
+    assert_eq!(reader.body.is_rewritten(), Some(false));
     fs::write(&path, &compressed).unwrap();
-    assert_eq!(reader.read(10_000), text);
+    assert_eq!(reader.read_settled(10_000), text);
     // A new reader that starts beyond the current end waits for the data.
     fs::write(&path, &compressed[..compressed.len() / 4]).unwrap();
     let mut later = Reader { offset: first as u64, ..Reader::open(&path) };
     assert_eq!(later.read(10_000), "");
-    assert!(later.body.metadata().unwrap().size() >= later.offset);
     fs::write(&path, &compressed).unwrap();
-    assert_eq!(later.read(10_000), &text[first..]);
+    assert_eq!(later.read_settled(10_000), &text[first..]);
 }
 
 #[test]
@@ -225,31 +236,28 @@ proptest! {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a");
         append(&path, b"");
-        let mut reader = Reader::open(&path);
+        let encoding = match kind {
+            Kind::Utf16 { big, mark: false } => TextEncoding::parse(if big { "utf-16be" } else { "utf-16le" }).unwrap(),
+            _ => TextEncoding::default(),
+        };
+        let open_at = |offset| Reader { body: TextFile::open_as(&path, encoding).unwrap(), offset, text: String::new() };
+        let is_followed = matches!(kind, Kind::Plain | Kind::Utf16 { .. });
+        let mut reader = open_at(0);
         let mut output = 0;
         for cut in cuts.into_iter().chain([bytes.len()]) {
             append(&path, &bytes[output..cut]);
             output = cut;
+            if !is_followed {
+                // The next run resumes at the position.
+                reader = Reader { text: reader.text, ..open_at(reader.offset) };
+            }
             prop_assert!(text.starts_with(reader.read(limit)));
         }
         prop_assert_eq!(&reader.text, &text);
         prop_assert_eq!(reader.read(limit), &text);
         // A complete file can be read from any line.
         let start = text.find('\n').unwrap() + 1;
-        let mut later = Reader { offset: start as u64, ..Reader::open(&path) };
+        let mut later = open_at(start as u64);
         prop_assert_eq!(later.read(limit), &text[start..]);
-    }
-
-    #[test]
-    fn utf16_matches_the_reference_decoder(units in proptest::collection::vec(prop_oneof![
-        any::<u16>(), 0u16..128, 0xd800u16..0xe000], 1..80), big: bool) {
-        // The reference decoder truncates a replacement character at the end of the text.
-        let units = std::iter::once(0xfeff).chain(units).chain([0x0a]);
-        let bytes: Vec<u8> =
-            units.flat_map(|unit| if big { unit.to_be_bytes() } else { unit.to_le_bytes() }).collect();
-        let (mut ours, mut theirs) = (Vec::new(), Vec::new());
-        decode_stream(Cursor::new(bytes.clone())).unwrap().read_to_end(&mut ours).unwrap();
-        encoding_rs_io::DecodeReaderBytes::new(&bytes[..]).read_to_end(&mut theirs).unwrap();
-        prop_assert_eq!(ours, theirs);
     }
 }

@@ -10,6 +10,7 @@ use super::{Alternative, GroupSearch, GroupTarget, PatternError, PatternRule, pa
 use crate::config::{Diags, Settings};
 use crate::event::FieldType;
 use crate::lexer::csv::{Blanks, RowEnd, RowReader};
+use crate::lexer::encoding::without_mark;
 
 thread_local! {
     /// The lane's readers, one per separator. Building one takes far longer than reading a row.
@@ -100,7 +101,7 @@ impl CsvLayout {
     }
 
     fn read_row(&self, reader: &mut RowReader, record: &[u8]) -> bool {
-        let mut rest = record.strip_prefix("\u{feff}".as_bytes()).unwrap_or(record);
+        let mut rest = without_mark(record);
         let is_whole = matches!(reader.read(&mut rest, usize::MAX), Ok(Some(RowEnd::Whole)));
         is_whole && rest.trim_ascii().is_empty() && reader.cells().count() == self.columns.len()
     }
