@@ -100,10 +100,6 @@ pub struct ElasticsearchSettings {
     /// such as `event.dataset`, is stored under that name.
     #[serde(default)]
     pub format: DocumentFormat,
-    /// Also store a field with an ECS name among the record's own, as `mcp.fields.event.dataset` or `record.event.dataset`.
-    /// Write `false` to store it once, unless saved searches use those names.
-    #[serde(default = "crate::config::yes")]
-    pub ecs_copies: bool,
     /// Ingest pipeline to apply to documents.
     #[serde(default)]
     pub pipeline: Option<String>,
@@ -154,7 +150,6 @@ pub struct Elasticsearch {
     /// Cleared if the server refuses ids.
     with_id: AtomicBool,
     format: DocumentFormat,
-    ecs_copies: bool,
     /// Set by the check, which knows the fields of the stages.
     ecs_names: OnceLock<Vec<EcsName>>,
     setup: IndexSetup,
@@ -233,7 +228,6 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         operation: settings.operation,
         with_id: AtomicBool::new(settings.id),
         format: settings.format,
-        ecs_copies: settings.ecs_copies,
         ecs_names: OnceLock::new(),
         setup: IndexSetup::new(settings.template, settings.data_stream),
         compression: settings.compression,
@@ -455,7 +449,7 @@ struct BulkResult {
 impl NetworkSink for Elasticsearch {
     fn check(&self, input: &Schema, given: &Settings<'_>, diags: &mut Diags) {
         check_time_is_kept(input, given, diags);
-        self.ecs_names.get_or_init(|| ecs_names::find(input, self.format, self.ecs_copies, given, diags));
+        self.ecs_names.get_or_init(|| ecs_names::find(input, self.format, given, diags));
         for (field, bytes) in self.index.template.fields() {
             if field == Field::ID || input.open || input.get(field).is_some() {
                 continue;

@@ -785,6 +785,8 @@ fn fields_with_ecs_names_are_stored_under_them() {
             ("service.name:api", 1),
             ("user.name:ada", 1),
             ("event.action:forged", 0),
+            ("record.event.dataset:shop", 0),
+            ("mcp.fields.event.dataset:shop", 0),
         ] {
             let (_, found) = search.request("GET", &format!("{}/_count?q={query}", indices.name), None);
             assert_eq!(found["count"], count, "{format}: {query}");

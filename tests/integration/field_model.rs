@@ -163,7 +163,7 @@ fn stages_agree_with_a_dictionary_or_say_why_not() {
             "stages": Vec::from_iter(edits.iter().map(to_stage)),
             "sinks": {
                 "json": { "console": { "format": "json" } },
-                "ecs": { "elasticsearch": { "endpoints": ["http://127.0.0.1:9"], "format": "ecs", "ecs_copies": false } },
+                "ecs": { "elasticsearch": { "endpoints": ["http://127.0.0.1:9"], "format": "ecs" } },
                 "otlp": { "otlp": { "url": "http://127.0.0.1:9" } },
             },
         });

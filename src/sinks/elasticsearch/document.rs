@@ -4,7 +4,7 @@
 //!   built-in field's always goes into the `record` object, so that a name has the same meaning in every document.
 //! * `ecs`: nested per the Elastic Common Schema, using the names in the field table. Record fields go under
 //!   `mcp.fields`.
-//! * In both, an [`EcsName`] is also written under its name.
+//! * In both, an [`EcsName`] is written under its name instead.
 //! * Keys are unique, keys that an index would reject are rewritten, and dots in label names become `_`.
 //! * A built-in field has the same type in all documents.
 
@@ -70,8 +70,6 @@ pub(super) struct EcsName {
     pub(super) name: &'static str,
     /// The built-in field that has this name in the document, and whose value it replaces.
     pub(super) replaces: Option<Field>,
-    /// Whether it is also written among the other fields.
-    pub(super) has_copy: bool,
 }
 
 /// The schema as a tree, built from the field table.
@@ -278,7 +276,7 @@ impl<'a> DocumentWriter<'a> {
         let Event { batch, index } = *self.event;
         let ecs_names = self.ecs_names;
         let columns = batch.columns().iter().filter(move |(field, _)| {
-            field.known().is_none() && ecs_names.iter().all(|named| named.has_copy || named.field != *field)
+            field.known().is_none() && ecs_names.iter().all(|named| named.field != *field)
         });
         let values = columns.map(move |(field, column)| (*field, batch.value_in(column, index as u32)));
         values.filter(|(_, value)| !matches!(value, Value::Missing))
@@ -368,7 +366,7 @@ impl<'a> DocumentWriter<'a> {
 
     /// Writes the record's own fields; for duplicate keys the last wins. Members of [`RECORD`] are appended to `record`.
     fn write_record_fields(&mut self, format: DocumentFormat, out: &mut Vec<u8>, record: &mut Vec<u8>) {
-        if self.ecs_names.iter().any(|named| !named.has_copy) || !self.keeps_all_keys() {
+        if !self.ecs_names.is_empty() || !self.keeps_all_keys() {
             let taken = Vec::from_iter(self.caches.taken.iter().map(|(field, _)| {
                 let mut name = DocumentField::new(sanitize_key(field.name()), format);
                 name.in_record |= format == DocumentFormat::Flat && self.is_ecs_name(*field);
@@ -475,9 +473,8 @@ impl<'a> DocumentWriter<'a> {
     {
         let value = self.batch.cell_value(pair.value);
         // If a column has the name, the record's value is another field.
-        let is_moved = |named: &&EcsName| {
-            !named.has_copy && self.batch.assigned_value(self.event.index, named.field) == Value::Missing
-        };
+        let is_moved =
+            |named: &&EcsName| self.batch.assigned_value(self.event.index, named.field) == Value::Missing;
         for named in self.ecs_names.iter().filter(is_moved) {
             let json = if buffer.is_empty() { json_of(value) } else { buffer.as_slice() };
             match KeyPath::to_value(named.name.as_bytes())

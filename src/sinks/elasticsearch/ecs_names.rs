@@ -1,7 +1,7 @@
 //! Finds the fields that stages give a name from the Elastic Common Schema.
 //!
-//! A document has these under their names, and with `ecs_copies` also among the other fields. Fields that a record brings along
-//! stay apart, so that log text cannot pose as metadata.
+//! A document has these under their names. Fields that a record brings along stay apart, so that log text cannot pose as
+//! metadata.
 
 use super::document::{DocumentFormat, EcsName, is_path, overlap};
 use crate::config::{Diags, Settings};
@@ -21,7 +21,6 @@ const FIELD_SETS: [&str; 40] = [
 pub(super) fn find(
     input: &Schema,
     format: DocumentFormat,
-    has_copy: bool,
     settings: &Settings<'_>,
     diags: &mut Diags,
 ) -> Vec<EcsName> {
@@ -39,9 +38,9 @@ pub(super) fn find(
             (DocumentFormat::Beats, _) => {}
             (DocumentFormat::Flat, None)
                 if KNOWN.iter().all(|known| root_name(known.json) != root_name(name)) => {}
-            (_, None) => found.push(EcsName { field, name, has_copy, replaces: None }),
+            (_, None) => found.push(EcsName { field, name, replaces: None }),
             (DocumentFormat::Ecs, Some((built_in, other))) if other == name => {
-                found.push(EcsName { field, name, has_copy, replaces: Some(built_in) });
+                found.push(EcsName { field, name, replaces: Some(built_in) });
             }
             (_, Some((_, other))) => {
                 let (place, help) = match format {

@@ -236,9 +236,7 @@ pub(super) fn native(format: DocumentFormat, data_stream: bool, flattened: Optio
 
 /// The template of the `beats` format. It maps text as keywords, so that Filebeat's dashboards work.
 pub(super) fn for_beats() -> Value {
-    // An index without a template has `NAME.keyword`, which saved searches use.
-    let fields = json!({ "keyword": { "type": "keyword", "ignore_above": 256 } });
-    let text = json!({ "type": "text", "norms": false, "fields": fields });
+    let text = json!({ "type": "text", "norms": false });
     json!({ "template": {
         "settings": { "index.mapping.total_fields.limit": 20_000 },
         "mappings": {
@@ -250,7 +248,7 @@ pub(super) fn for_beats() -> Value {
                 { "reduced": { "path_match": RECORD_JSON, "mapping": { "type": "text", "index": false } } },
                 { "strings_as_keyword": {
                     "match_mapping_type": "string",
-                    "mapping": { "type": "keyword", "ignore_above": 1024, "fields": fields },
+                    "mapping": { "type": "keyword", "ignore_above": 1024 },
                 } },
             ],
         },
