@@ -105,10 +105,6 @@ pub struct ExportOptions {
     pub zone: Option<crate::event::time_resolution::DefaultZone>,
     /// The order of day, month and year.
     pub date_orders: Option<crate::lexer::date_order::DateOrders>,
-    /// The fields that the command reads. Those that unwrapping renames stay readable under the export's names.
-    pub fields: Vec<String>,
-    /// Those of them that it unnests.
-    pub lists: Vec<String>,
     /// The fields that the user has named.
     pub named: EnvelopeFields,
 }

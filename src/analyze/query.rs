@@ -323,20 +323,13 @@ impl QueryRun {
     }
 
     /// Adds the first segment to a request.
-    pub fn attach(&self, request: LogRequest) -> LogRequest {
+    pub fn attach(&self, mut request: LogRequest) -> LogRequest {
         let stages = self
             .0
             .period
             .to_stage()
             .into_iter()
             .chain(self.first().stages.iter().map_while(RowStage::to_settings));
-        let lists = self.first().stages.iter().filter_map(|stage| match stage {
-            RowStage::Unnest(_, list) => {
-                Some(list.field_names().into_iter().map(|(name, _)| name.to_owned()))
-            }
-            _ => None,
-        });
-        let mut request = request.unnests(lists.flatten().collect());
         if self.first().stages.iter().any(|stage| matches!(stage, RowStage::Set(..))) {
             request = request.keeping_text();
         }

@@ -635,12 +635,7 @@ impl Batch {
                 return own;
             }
         }
-        match self.derived_value(row, field, name) {
-            Value::Missing if r.origin != 0 => {
-                self.consumed_value(r, name.strip_prefix(RECORD_PREFIX).unwrap_or(name))
-            }
-            value => value,
-        }
+        self.derived_value(row, field, name)
     }
 
     /// The value of a name that stands for a built-in or computed field.

@@ -1,17 +1,12 @@
 //! Gives rows the members that a log shipper sent beside their lines.
 //!
 //! The members travel with the origin, because `parse` rebuilds a row's fields and may hold its line for a later batch.
-//!
-//! A member that has become part of the row stays readable under its name, unless the row has such a field:
-//!
-//! * For a relayed line, the envelope has it with the value `null`.
-//! * For an export, [`EXPORT_MEMBERS`] has the members that a command reads.
 
 use std::sync::Arc;
 
 use super::field::aliases_of;
 use super::json::{self, JsonType};
-use super::{Batch, Cell, Field, OutputStream, RecordField, Row, RowFlags, SharedOrigin, Value, escape};
+use super::{Batch, Cell, Field, OutputStream, RecordField, RowFlags, SharedOrigin, escape};
 
 /// The envelope of a line that continues the record before it.
 pub const CONTINUATION: &str = "{}";
@@ -22,9 +17,6 @@ pub const FURTHER_LINE: &str = r#"{"@further":null}"#;
 
 /// The label with the machine or file that a relayed line is from. Lines of different senders are never joined.
 pub const SENDER_LABEL: &str = "mcpp.sender";
-
-/// The member of an envelope with the renamed members of an export's record.
-pub const EXPORT_MEMBERS: &str = "@export";
 
 /// The field that lists the values in which the later rows of a record differ from its first.
 pub const JOINED_ROWS: &str = "joined_rows";
@@ -123,57 +115,6 @@ impl Batch {
             self.pairs.extend_from_slice(members);
             self.rows[at].fields_start = start as u32;
             self.rows[at].fields_len = u16::try_from(self.pairs.len() - start).unwrap_or(u16::MAX);
-        }
-    }
-
-    /// The value of a member of a row's envelope that has become part of the row.
-    pub(super) fn consumed_value(&self, row: &Row, name: &str) -> Value<'_> {
-        let envelope = self.origin(row).envelope.as_bytes();
-        if envelope.is_empty() {
-            return Value::Missing;
-        }
-        if let Value::Json(members) = self.own_value(row, EXPORT_MEMBERS.as_bytes()) {
-            return json::get_path(members, name.as_bytes());
-        }
-
-        let value = match name {
-            "log" => self.cell_value(Cell::Text(row.raw)),
-            "time" => Value::Time(row.engine_time),
-            // The parts of a line are joined.
-            "logtag" | "_p" => Value::Text(b"F"),
-            _ => return Value::Missing,
-        };
-        if self.has_consumed(row, name) { value } else { Value::Missing }
-    }
-
-    /// Whether a relayed line's record had this member, which has become part of the row.
-    pub fn has_consumed(&self, row: &Row, name: &str) -> bool {
-        let envelope = self.origin(row).envelope.as_bytes();
-        let mut is_found = false;
-        json::members(envelope, |member| {
-            is_found |=
-                member.kind == JsonType::Null && envelope[member.key.0..member.key.1] == *name.as_bytes();
-        });
-        is_found
-    }
-
-    /// Makes the consumed members unreadable whose names pass a test, for a stage that removes fields.
-    pub fn forget_consumed(&mut self, is_removed: impl Fn(&str) -> bool) {
-        for origin in self.origins.iter_mut().filter(|origin| origin.envelope.contains(":null")) {
-            let text = &origin.envelope;
-            let mut kept = Vec::new();
-            let mut has_changed = false;
-            json::members(text.as_bytes(), |member| {
-                match member.kind == JsonType::Null && is_removed(&text[member.key.0..member.key.1]) {
-                    true => has_changed = true,
-                    false => kept.push(&text[member.key.0 - 1..member.value.1]),
-                }
-            });
-            if has_changed {
-                let envelope =
-                    if kept.is_empty() { String::new() } else { format!("{{{}}}", kept.join(",")) };
-                *origin = Arc::new(SharedOrigin { envelope, ..SharedOrigin::clone(origin) });
-            }
         }
     }
 

@@ -26,7 +26,6 @@ use memchr::memmem;
 
 use super::ExportOptions;
 use crate::input::envelope::catalog::{CATALOG, Form};
-use crate::input::envelope::fields::{Value, starts_with_key};
 use crate::input::envelope::text_header::{self, MAX_LEADING_LINES};
 use crate::lexer::encoding::without_mark;
 use crate::lexer::json;
@@ -95,36 +94,6 @@ impl Export {
                 memchr::memchr_iter(b'\n', head).take(MAX_LEADING_LINES).map(|end| &head[end + 1..]);
             Export::detect_documents(starts.find(|rest| rest.starts_with(b"{"))?)
         })
-    }
-
-    /// Whether a command asks about the document around the records: it unnests their list, as in `unnest hits.hits`, or
-    /// reads a path to one of its other members, such as `hits.total.value`. A field of the records in `head` wins.
-    pub(crate) fn is_asked_whole(&self, mut head: &[u8], options: &ExportOptions) -> bool {
-        let Some(outer) = self.form.json.as_deref().and_then(|path| path.split_terminator('.').next()) else {
-            return false;
-        };
-        let paths = Vec::from_iter(
-            options.fields.iter().filter(|name| *name != outer && starts_with_key(name, outer)),
-        );
-        let mut is_asked = options.lists.iter().any(|name| starts_with_key(name, outer));
-        if !is_asked && paths.is_empty() {
-            return false;
-        }
-
-        let spellings = [format!("\"{outer}\":"), format!("\"{outer}\\\""), format!("{outer}=")];
-        let mut is_inner = false;
-        drop(self.read(&mut head, &mut |piece| {
-            match piece {
-                Piece::Record(fields) => {
-                    let text = Value::Object(fields).to_string();
-                    is_inner |= spellings.iter().any(|key| text.contains(key));
-                }
-                Piece::Summary(rest) => is_asked |= paths.iter().any(|path| rest.get(path).is_some()),
-                Piece::Stray(_) | Piece::Damaged => {}
-            }
-            Ok(())
-        }));
-        is_asked && !is_inner
     }
 
     /// The first document that fits a form decides, unless a server's own record precedes it.

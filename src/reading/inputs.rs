@@ -165,7 +165,6 @@ impl LineOptions {
             zone: self.timezone.as_deref().and_then(DefaultZone::parse),
             date_orders: order.map(DateOrder::to_orders),
             named: self.fields.clone(),
-            ..ExportOptions::default()
         })
     }
 

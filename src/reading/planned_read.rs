@@ -116,10 +116,9 @@ impl PlannedRead {
         let temporary = downloads.iter().map(|download| download.dir().to_owned()).collect();
         let backlog_limit = seek.into_limit(&self.plan, temporary, stop.subscribe());
         question.is_live = options.extent == Extent::Follow && options.explains_input;
-        let fields = question.fields.clone();
         let is_watched = options.explains_input || question.check.is_some() || question.filter.is_some();
         if options.explains_input {
-            self.plan.watch.ask(&fields);
+            self.plan.watch.ask(&question.fields);
         } else {
             self.plan.watch = StepWatch::default();
         }
@@ -140,7 +139,7 @@ impl PlannedRead {
                 .iter()
                 .all(|branch| matches!(branch.sink, AnySink::Summary(_))),
             is_view: !self.plan.branches.iter().any(|branch| branch.sink.stores_events()),
-            exports: exports.map(|exports| ExportOptions { fields, ..exports }),
+            exports,
             input_watch: watch.clone(),
             progress: options.progress.clone(),
             ..EngineOptions::default()

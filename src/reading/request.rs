@@ -227,14 +227,6 @@ impl LogRequest {
         self
     }
 
-    /// Declares the fields whose lists the caller unnests. That may be an export's own list of records.
-    pub fn unnests(mut self, names: Vec<String>) -> LogRequest {
-        if let Some(exports) = &mut self.context.exports {
-            exports.lists = names;
-        }
-        self
-    }
-
     /// Drops the calls that are no lines of the log, unless a declared field asks about calls.
     pub fn with_calls_if_asked(self) -> LogRequest {
         let is_asked = self.context.question.fields.iter().any(|name| is_about_calls(name));

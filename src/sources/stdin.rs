@@ -253,7 +253,6 @@ impl Stdin {
         let mut input = self.read_head(pieces, shutdown);
         if let Some(options) = sender.exports()
             && let Some(export) = Export::detect(&input.pending, &options)
-            && !export.is_asked_whole(&input.pending, &options)
         {
             let lines = unwrapping::spawn(export, options, input, sender.progress().clone());
             input = self.read_head(lines.map_err(failed)?, shutdown);

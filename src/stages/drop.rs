@@ -97,7 +97,6 @@ impl Map for Drop {
         }
 
         self.paths.iter().for_each(|path| clear(batch, path.field));
-        batch.forget_consumed(|member| self.paths.iter().any(|path| path.name == member));
     }
 }
 

@@ -163,7 +163,6 @@ impl Map for Keep {
                 batch.remove_column(field);
             }
         }
-        batch.forget_consumed(|member| self.paths.iter().all(|path| path.name != member));
         if !self.keeps(Field::LEVEL) {
             clear(batch, Field::LEVEL);
         }

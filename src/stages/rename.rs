@@ -225,7 +225,6 @@ impl Map for Renames {
             }
         }
         self.0.iter().for_each(|rename| clear(batch, rename.from.field));
-        batch.forget_consumed(|member| self.0.iter().any(|rename| rename.from.name == member));
 
         let mut have_fitted = vec![None; moves.len()];
         let mut editor = TextEditor::default();
@@ -464,12 +463,8 @@ impl<'a> Move<'a> {
         }
 
         let record = &batch.rows[row];
-        let read_as = match from.field.alias_target() {
-            _ if from.name == "log" && batch.has_consumed(record, "log") => Some(Field::MESSAGE),
-            Some(field) if batch.has_raw_key(record, from.own_name()) => Some(field),
-            _ => None,
-        };
-        if read_as.is_some_and(|field| field != to.field) {
+        let read_as = from.field.alias_target().filter(|field| *field != to.field);
+        if read_as.is_some() && batch.has_raw_key(record, from.own_name()) {
             batch.value_named(row, from.field, from.name)
         } else {
             Value::Missing

@@ -389,10 +389,9 @@ fn is_service_metadata(batch: &Batch, row: &Row, pair: &RecordField) -> bool {
     ];
     let key = batch.text.stored(pair.key);
     let root = key.split(|byte| *byte == b'.').next().unwrap_or(key);
-    key == crate::event::envelope::EXPORT_MEMBERS.as_bytes()
-        || NAMES.contains(&root)
-            && (root != key || matches!(pair.value, Cell::Json(_)))
-            && !contains(row.raw, pair.key)
+    NAMES.contains(&root)
+        && (root != key || matches!(pair.value, Cell::Json(_)))
+        && !contains(row.raw, pair.key)
 }
 
 /// The fields of a relay's call line that are shown. Most others repeat the summary, or are the same on every line.

@@ -183,11 +183,15 @@ fn a_variable_for_logs_changes_no_count_of_another_command() {
 }
 
 #[test]
-fn a_condition_on_a_name_of_the_export_itself_does_not_hide_its_records() {
-    let export = json!({ "data": { "result": [{ "stream": {}, "values": [["1773111600000000000", "ERROR down"]] }] } });
-    for name in ["data", "data.retry"] {
-        let condition = format!("level >= ERROR or exists({name})");
-        mcpp(["logs", "-", "--fail-on", &condition]).stdin(export.to_string()).output().assert_code(4);
+fn a_condition_names_the_record_of_an_export_unless_it_is_not_unwrapped() {
+    let payload = json!({ "message": "paid", "user": "ada" });
+    let export = json!({ "insertId": "a", "logName": "projects/p/logs/a", "timestamp": stamp(0), "jsonPayload": payload });
+    for (name, flags, expected) in
+        [("user", &[][..], 1), ("jsonPayload.user", &[], 0), ("jsonPayload.user", &["--no-unwrap"], 1)]
+    {
+        let condition = format!("{name} == \"ada\"");
+        let logs = mcpp(["logs", "-", "--format=json", "--where", &condition]).args(flags);
+        assert_eq!(logs.stdin(format!("{export}\n")).output().json().len(), expected, "{name} {flags:?}");
     }
 }
 

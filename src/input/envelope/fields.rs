@@ -324,11 +324,6 @@ fn compare(a: &str, b: &str) -> std::cmp::Ordering {
     a.bytes().cmp(b.bytes())
 }
 
-/// Whether a name is this key, or a path that starts with it, in the same case.
-pub(crate) fn starts_with_key(name: &str, key: &str) -> bool {
-    name.starts_with(key) && after_key(name, key).is_some()
-}
-
 /// The rest of a name that starts with this key.
 #[inline(always)]
 fn after_key<'n>(name: &'n str, key: &str) -> Option<&'n str> {

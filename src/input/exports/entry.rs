@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use crate::event::envelope::{CONTINUATION, EXPORT_MEMBERS, FURTHER_LINE};
+use crate::event::envelope::{CONTINUATION, FURTHER_LINE};
 use crate::event::{Level, NO_TIME, Nanos, time};
 use crate::input::decode::UnwrappedPrefix;
 use crate::input::envelope::fields::{Fields, Value, write_object};
@@ -163,11 +163,6 @@ impl<'a> Entry<'a> {
         let mut fields = parts.fields;
         lift(&mut fields, "mcp.fields");
         fields.take_member("_id");
-        omit_unchanged(&mut fields);
-        let mut envelope = Vec::new();
-        if let Some(original) = fields.take_member(EXPORT_MEMBERS) {
-            write_object([(EXPORT_MEMBERS, &original)].into_iter(), &mut envelope);
-        }
         for (key, text) in [("image", image), ("id", id)] {
             text.into_iter().for_each(|text| fields.insert(key, Value::String(text)));
         }
@@ -179,7 +174,7 @@ impl<'a> Entry<'a> {
         let built_in =
             BUILT_IN.into_iter().zip(&built_in).filter_map(|(key, value)| Some((key, value.as_ref()?)));
         let members = built_in.chain(own.iter().map(|(key, value)| (&**key, *value)));
-        UnwrappedPrefix::write(time, b"", Default::default(), &envelope, 0, out);
+        UnwrappedPrefix::write(time, b"", Default::default(), b"", 0, out);
         write_object(members.filter(|(_, value)| **value != Value::Null), out);
         out.push(b'\n');
     }
@@ -214,14 +209,5 @@ impl<'a> Entry<'a> {
             None,
             parts.take(Part::Logger, to_text).map(Value::String),
         ]
-    }
-}
-
-/// Removes those of the export's members that are still among the fields.
-pub(super) fn omit_unchanged(fields: &mut Fields<'_>) {
-    let Some(Value::Object(mut original)) = fields.take_member(EXPORT_MEMBERS) else { return };
-    original.retain(|key, value| fields.member(key) != Some(value));
-    if !original.is_empty() {
-        fields.insert(EXPORT_MEMBERS, Value::Object(original));
     }
 }

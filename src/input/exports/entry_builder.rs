@@ -3,13 +3,11 @@
 use std::borrow::Cow;
 
 use super::ExportOptions;
-use super::entry::{Entry, Provenance, omit_unchanged};
-use crate::event::envelope::EXPORT_MEMBERS;
-use crate::event::field::RECORD_PREFIX;
+use super::entry::{Entry, Provenance};
 use crate::event::time_resolution::{DefaultZone, ZoneState, resolve};
-use crate::event::{Field, Level, NO_TIME, Nanos, time};
+use crate::event::{Level, NO_TIME, Nanos, time};
 use crate::input::envelope::catalog::Form;
-use crate::input::envelope::fields::{Fields, Value, starts_with_key};
+use crate::input::envelope::fields::{Fields, Value};
 use crate::input::envelope::layout::{EnvelopeLayout, Part};
 use crate::input::envelope::parts::{Parts, to_class, to_id, to_number, to_text, to_true};
 use crate::input::envelope::unwrapper::{Unwrapped, Unwrapper};
@@ -35,8 +33,6 @@ pub(super) struct EntryBuilder<'l> {
     layout: &'l EnvelopeLayout,
     zone: Option<DefaultZone>,
     zone_state: ZoneState,
-    /// The names that the command reads, and that no built-in field has. They keep the values that they have in the record.
-    asked: Vec<String>,
     unwrapper: Unwrapper,
     /// The writer of the first record. Its entries get the number 0, which takes no room in their lines.
     first_writer: Option<u64>,
@@ -48,12 +44,10 @@ impl<'l> EntryBuilder<'l> {
     pub fn new(form: &'l Form, options: &ExportOptions) -> EntryBuilder<'l> {
         let mut zone_state = ZoneState::default();
         zone_state.date_orders = options.date_orders.unwrap_or(zone_state.date_orders);
-        let asked = options.fields.iter().filter(|name| Field::named(name).known().is_none());
         EntryBuilder {
             layout: &form.layout,
             zone: options.zone.filter(|_| !form.utc),
             zone_state,
-            asked: asked.map(|name| name.strip_prefix(RECORD_PREFIX).unwrap_or(name).to_owned()).collect(),
             unwrapper: Unwrapper::default(),
             first_writer: None,
             envelope: Vec::new(),
@@ -68,9 +62,6 @@ impl<'l> EntryBuilder<'l> {
 
     /// Appends a record's encoded [`Entry`] to `out`. A record without a line is its own line.
     pub fn build(&mut self, fields: Fields<'_>, out: &mut Vec<u8>) -> RecordFacts {
-        let asked = fields.iter().filter(|(key, _)| self.asked.iter().any(|name| starts_with_key(name, key)));
-        let original = Fields::from_iter(asked.map(|(key, value)| (key.to_owned(), value.clone())));
-
         let mut parts = Parts::open(fields, self.layout);
         let time = self.take_time(&mut parts);
         let Unwrapped { line, origin, stream, level, writer, copied } = self.unwrapper.unwrap(&mut parts);
@@ -89,9 +80,6 @@ impl<'l> EntryBuilder<'l> {
         let provenance = find_provenance(&parts, origin.deployment.is_some() || level.is_some());
         let has_error = parts.fields.member("error").is_some();
 
-        if !original.is_empty() {
-            parts.fields.insert(EXPORT_MEMBERS, Value::Object(original));
-        }
         let is_shortened = self.render_fields(parts.fields, level);
         let entry = Entry {
             provenance,
@@ -121,10 +109,6 @@ impl<'l> EntryBuilder<'l> {
         }
         fields.take_member("_id");
 
-        if let Some(original) = fields.member(EXPORT_MEMBERS) {
-            hidden.insert(EXPORT_MEMBERS, original.clone());
-            omit_unchanged(&mut fields);
-        }
         if let Some(level) = level {
             if let Some(own) = fields.take_member("level") {
                 hidden.insert("level", own);

@@ -197,9 +197,7 @@ impl Unwrapping<'_> {
             if bundle.into_inner().1 < TAR_BLOCK {
                 return Err(io::Error::other("it is cut; copy it again"));
             }
-        } else if let Some(export) =
-            Export::detect(&head, &self.options).filter(|export| !export.is_asked_whole(&head, &self.options))
-        {
+        } else if let Some(export) = Export::detect(&head, &self.options) {
             let text = open_as(self.encoding)?;
             let (lines, mut file) = self.create(name)?;
             if !self.encoding.is_utf8() {

@@ -270,7 +270,7 @@ impl<'a> DocumentWriter<'a> {
         end_object(object, out);
     }
 
-    /// The event's values in the columns that are not built in, and not written as an [`EcsName`] alone.
+    /// The event's values in the columns that are not built in, and not written as an [`EcsName`].
     #[inline(always)]
     fn stage_values(&self) -> impl Iterator<Item = (Field, Value<'a>)> + use<'a> {
         let Event { batch, index } = *self.event;
@@ -466,7 +466,7 @@ impl<'a> DocumentWriter<'a> {
         }
     }
 
-    /// A pair's value without the parts that are written as an [`EcsName`] alone.
+    /// A pair's value without the parts that are written as an [`EcsName`].
     fn without_ecs_names<'v>(&self, pair: &RecordField, buffer: &'v mut Vec<u8>) -> Value<'v>
     where
         'a: 'v,

@@ -31,7 +31,7 @@ pub(super) struct RelayedLine<'a> {
     pub time: Option<Nanos>,
     /// The container engine has split the line, and this is not its last part.
     pub is_partial: bool,
-    /// The other members as JSON. Those that are part of this line are `null`.
+    /// The other members as JSON, or nothing.
     pub envelope: String,
 }
 
@@ -114,12 +114,11 @@ impl<'a> Record<'a> {
         let is_json = json::members(text, |member| merged.push(member)).is_some();
         let mut envelope = Vec::with_capacity(512);
         for (name, mut value) in self.0.iter().copied() {
-            let start = envelope.len();
-            crate::text::ndjson::write_key(&to_text(name), &mut envelope);
             if is_used(name) {
-                envelope.extend_from_slice(b"null");
                 continue;
             }
+            let start = envelope.len();
+            crate::text::ndjson::write_key(&to_text(name), &mut envelope);
             let value_start = envelope.len();
             value.write_json(1, &mut envelope)?.then_some(())?;
             let is_copy = |own: &json::JsonMember| {

@@ -10,7 +10,7 @@ use rustc_hash::FxHashMap;
 use serde::{Deserialize, Serialize};
 
 use super::row_link::{MAX_PATH_LEN, is_bookkeeping, is_line_key, is_same};
-use crate::event::envelope::{EXPORT_MEMBERS, JOINED_ROWS};
+use crate::event::envelope::JOINED_ROWS;
 use crate::event::json::{self, JsonType};
 use crate::event::{Batch, Cell, Level, RecordField, Row, escape};
 use crate::grammar::key_aliases::{KeyRole, role};
@@ -199,7 +199,7 @@ fn is_dispensable(path: &[u8], text: &[u8], before: &[u8], line: &[u8]) -> bool 
     // A service that guesses each row's level gives a stack frame its default.
     let is_harmless = names_level(key) && Level::parse(text).is_some_and(|level| level < Level::Warn);
 
-    text.is_empty() || is_line || is_number || is_time || is_harmless || path == EXPORT_MEMBERS.as_bytes()
+    text.is_empty() || is_line || is_number || is_time || is_harmless
 }
 
 fn names_time(key: &[u8]) -> bool {
