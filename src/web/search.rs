@@ -3,7 +3,6 @@
 //! * No text is an error, because any may be pasted from a line. A condition or a step with a mistake is read as terms,
 //!   and the mistake becomes a hint.
 //! * Whatever else a text without steps means, it also finds the lines that contain it.
-//! * [`Syntax::Words`] gives a link without a syntax number the meaning that it had when it was made.
 
 mod clause;
 mod index_terms;
@@ -26,7 +25,7 @@ use crate::event::time_resolution::DefaultZone;
 use crate::expr::{EvalScratch, Expr};
 use crate::skipping::SearchTerms;
 use crate::sorting::SharedSort as _;
-use clause::{Clause, Phrase};
+use clause::Clause;
 use line_text::LineText;
 use pasted::Pasted;
 
@@ -54,15 +53,6 @@ static OPERATOR: LazyLock<Regex> = LazyLock::new(|| {
     )
 });
 
-/// How a text that is no condition is read.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Syntax {
-    /// `syntax=1`: all signs are parts of words.
-    Words,
-    /// See [`terms`].
-    Terms,
-}
-
 /// A text with its meaning.
 #[derive(Clone, Default)]
 pub(super) struct Search {
@@ -78,13 +68,12 @@ pub(super) struct Search {
 }
 
 impl Search {
-    /// Reads `q`, `syntax` and `zone`.
+    /// Reads `q` and `zone`.
     pub(super) fn from_params(params: &Params) -> Search {
-        let syntax = if params.get("syntax") == Some("1") { Syntax::Words } else { Syntax::Terms };
-        Search::parse(params.get("q").unwrap_or_default(), syntax, params.zone().unwrap_or_default())
+        Search::parse(params.get("q").unwrap_or_default(), params.zone().unwrap_or_default())
     }
 
-    fn parse(whole: &str, syntax: Syntax, zone: Option<DefaultZone>) -> Search {
+    fn parse(whole: &str, zone: Option<DefaultZone>) -> Search {
         let text = &whole[..whole.floor_char_boundary(MAX_BYTES)];
         let mut search = Search { text: text.to_owned(), ..Search::default() };
         if text.len() < whole.len() {
@@ -98,20 +87,14 @@ impl Search {
             return search;
         }
 
-        let (words, unquoted) = split_words(first);
+        let unquoted = without_phrases(first);
         // As a condition, `-status=200` would compare a negative number.
-        let is_negated = syntax == Syntax::Terms && terms::after_negation(first.trim_start()).is_some();
+        let is_negated = terms::after_negation(first.trim_start()).is_some();
         let condition = (OPERATOR.is_match(&unquoted) && !is_negated).then(|| compile_condition(first));
-        let is_plain = syntax == Syntax::Words && !unquoted.split(' ').any(|token| token == "|");
         let clause = match condition {
             Some(Ok((condition, warnings))) => {
                 search.warnings.extend(warnings);
                 Clause::Condition(condition)
-            }
-            None if is_plain => {
-                search.clause =
-                    Some(Clause::all(words.iter().map(|word| Clause::Text(Phrase::new(word))).collect()));
-                return search;
             }
             _ => {
                 let (clause, hints) = terms::parse(first);
@@ -126,10 +109,8 @@ impl Search {
             }
         };
 
-        let is_typed = match clause {
-            Clause::Condition(_) => syntax == Syntax::Words || search.steps.is_some(),
-            _ => search.steps.is_some() && !clause.is_words(),
-        };
+        let is_typed =
+            search.steps.is_some() && (matches!(clause, Clause::Condition(_)) || !clause.is_words());
         search.pasted = (!is_typed).then(|| Pasted::new(first.trim(), &clause, zone));
         search.clause = Some(clause);
         search
@@ -249,16 +230,14 @@ fn is_of_expression(word: &str) -> bool {
         )
 }
 
-/// The words and quoted phrases of a text, and the text with one quote in place of each phrase.
-fn split_words(text: &str) -> (Vec<String>, String) {
-    let mut words = Vec::new();
+/// The tokens of a text, with one quote in place of each quoted phrase.
+fn without_phrases(text: &str) -> String {
     let mut unquoted = String::new();
     for token in TOKEN.captures_iter(text) {
-        let quoted = token.name("double").or(token.name("single"));
-        unquoted.extend([if quoted.is_some() { "\"" } else { &token[0] }, " "]);
-        words.push(quoted.map_or_else(|| token[0].to_owned(), |inner| inner.as_str().replace("\\\"", "\"")));
+        let is_quoted = token.name("double").or(token.name("single")).is_some();
+        unquoted.extend([if is_quoted { "\"" } else { &token[0] }, " "]);
     }
-    (words, unquoted)
+    unquoted
 }
 
 /// Checks a text as a query's `where`, which it may also start with. Returns its warnings too.

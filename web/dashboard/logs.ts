@@ -9,7 +9,7 @@ import { showPicker } from "./picker";
 import { poll } from "./polling";
 import type { Problem, SearchReading, Session } from "./protocol";
 import { showQuery } from "./query";
-import { currentView, go, href, periodOf, refined, searchFor, type View } from "./view";
+import { currentView, go, href, periodOf, refined, type View } from "./view";
 import { link, prose, withAttributes } from "./widgets";
 
 const EXAMPLES = [
@@ -30,7 +30,7 @@ function diagnostic(q: string, { error, span, help }: Problem): HTMLElement {
   return withAttributes(el("div", "notice", text), { role: "alert" });
 }
 
-const searchLink = (q: string, text: Child) => link(href({ ...currentView(), ...refined(searchFor(q)) }), "", text);
+const searchLink = (q: string, text: Child) => link(href({ ...currentView(), ...refined({ q }) }), "", text);
 
 function explanation(q: string, { kind, expression, includes_text }: SearchReading): Child[] {
   const lead = kind === "table" ? "A table of " : "Read as ";
@@ -55,7 +55,7 @@ function showSearchField(q: string, signal: AbortSignal): void {
     event.preventDefault();
     const text = input.value.trim();
     const { read } = new TextEncoder().encodeInto(text, new Uint8Array(MAX_SENT_BYTES));
-    go(refined(searchFor(text.slice(0, read))));
+    go(refined({ q: text.slice(0, read) }));
   };
 
   const focusSearch = (event: KeyboardEvent) => {
@@ -67,7 +67,7 @@ function showSearchField(q: string, signal: AbortSignal): void {
 }
 
 export function showLogs(view: View, session: Session, signal: AbortSignal): void {
-  const { q = "", syntax } = view;
+  const { q = "" } = view;
   document.title = `${q || "Logs"} · mcpp`;
   showSearchField(q, signal);
   showCriteria(view);
@@ -95,7 +95,7 @@ export function showLogs(view: View, session: Session, signal: AbortSignal): voi
     return;
   }
   poll(byId("search-status"), signal, async () => {
-    const reading = await get<SearchReading>("search", { q, syntax }, signal);
+    const reading = await get<SearchReading>("search", { q }, signal);
     fill("examples", ...explanation(q, reading));
     if (reading.kind === "table") {
       showWarnings(reading.warnings);

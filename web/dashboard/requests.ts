@@ -19,8 +19,6 @@ export type Period = {
 /** Selects lines by their content. src/web/criteria.rs has the meanings. */
 export type Criteria = {
   q?: string;
-  /** With 1, all signs in `q` are parts of words, unless it is a condition. */
-  syntax?: string;
   where?: string[];
   level?: string[];
   error?: string;

@@ -21,8 +21,6 @@ export type View = Scope &
 
 /** The start of the range that has all records of files, also those without a time. */
 export const ALL_TIME = "1970-01-01T00:00:00Z";
-/** A link without a syntax has the first. */
-const SYNTAX = "2";
 let defaultSince = "1h";
 
 /** Makes all time the default range. */
@@ -59,7 +57,6 @@ export function currentView(): View {
     host: text("host"),
     ...(view === "logs" && {
       q: text("q"),
-      syntax: text("q") && (text("syntax") ?? "1"),
       where: parts.getAll("where"),
       level: parts.getAll("level"),
       error: text("error"),
@@ -86,8 +83,6 @@ export function go(change: View): void {
   if (next === href(currentView())) dispatchEvent(new Event("hashchange"));
   else location.hash = next;
 }
-
-export const searchFor = (q: string): View => ({ q, syntax: q && SYNTAX });
 
 /** A change of the selected lines. It keeps the range, also one that an incident or a line implies. */
 export function refined(change: View): View {
@@ -126,6 +121,6 @@ export const scopeOf = ({ view, server, team, host }: View) =>
 
 /** The parameters that select a view's lines, without its period. */
 export function selectionOf(view: View): Scope & Criteria {
-  const { q, syntax, where, level, error, tool, frame } = view;
-  return { ...scopeOf(view), q, syntax, where, level, error, tool, frame };
+  const { q, where, level, error, tool, frame } = view;
+  return { ...scopeOf(view), q, where, level, error, tool, frame };
 }

@@ -1,7 +1,7 @@
 use super::*;
 
 fn read(text: &str) -> SearchReading {
-    Search::parse(text, Syntax::Terms, None).describe()
+    Search::parse(text, None).describe()
 }
 
 #[test]
@@ -44,19 +44,6 @@ fn only_valid_steps_make_a_table() {
 }
 
 #[test]
-fn the_first_syntax_has_only_words_and_conditions() {
-    for (text, expected) in [
-        ("rm -rf OR a:b /x.*/", r#""rm" AND "-rf" AND "OR" AND "a:b" AND "/x.*/""#),
-        ("level>=WARN", "level>=WARN"),
-        // These had no meaning.
-        ("ERROR|WARN", "/ERROR|WARN/"),
-        ("user=bob", r#"lower(user) == "bob""#),
-    ] {
-        assert_eq!(Search::parse(text, Syntax::Words, None).describe().expression.unwrap(), expected);
-    }
-}
-
-#[test]
 fn a_mistake_is_a_hint_with_its_place_in_the_units_of_a_browser() {
     for (text, marked) in [
         (r#"message == "😀" and tool.duration > "slow""#, r#""slow""#),
@@ -76,7 +63,7 @@ proptest::proptest! {
     fn any_text_has_a_meaning_and_is_found_in_itself(
         text in r#"(where |stats |count\(\)|level|head 1|OR|NOT|[ \t"'`|=<:/*.!()\[\]\\é😀a1-]){0,12}"#,
     ) {
-        let search = Search::parse(&text, Syntax::Terms, None);
+        let search = Search::parse(&text, None);
         for [start, end] in search.warnings.iter().filter_map(|warning| warning.span) {
             assert!(start <= end && end <= text.encode_utf16().count());
         }

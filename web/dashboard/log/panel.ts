@@ -104,7 +104,7 @@ export function showLog(
     amend({ line: undefined, ...(view.line && range) });
     list.element.focus();
   };
-  const pane = new RecordPane(hasHistory, { q: view.q, syntax: view.syntax }, close);
+  const pane = new RecordPane(hasHistory, { q: view.q }, close);
   const hooks: ListHooks = {
     row: (entry) => logRow(entry, view, hasHistory),
     leastHeight: (entry, width) => (list.element.matches(".wrapped") ? leastWrappedHeight(entry, width) : 0),

@@ -116,8 +116,6 @@ test("a search is explained, and its matches are marked", () =>
     }
   }));
 
-test("a link without a syntax has only words", () => open("view=logs&q=-rf", (page) => matches(page, "1")));
-
 test("levels, values and the histogram narrow the lines", () =>
   open("view=logs", async (page) => {
     await page.click("#log .line:has-text('rm -rf')");
