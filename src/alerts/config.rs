@@ -146,12 +146,10 @@ impl AlertsConfig {
         (is_needed || self.reads_probe_metrics()).then(|| self.probe_mode())
     }
 
-    /// The mode of probes. Only those that the user has set up open sessions.
+    /// The mode of probes. They open sessions only if the user or a rule asks for that.
     pub fn probe_mode(&self) -> ProbeMode {
-        let has_handshake = match self.defaults.get().map(|all| all.not_answering) {
-            Some(Toggle::Settings(settings)) => settings.handshake.unwrap_or(true),
-            _ => self.reads_probe_metrics(),
-        };
+        let written = self.not_answering().and_then(|settings| settings.handshake);
+        let has_handshake = written.unwrap_or_else(|| self.reads_probe_metrics());
         if has_handshake { ProbeMode::Handshake } else { ProbeMode::Sessionless }
     }
 

@@ -159,8 +159,8 @@ thresholds! {
         pending_for: Interval = minutes(1),
         /// Time after a start in which a server need not answer.
         start_period: Interval = minutes(1),
-        /// Whether a probe opens a session, like a client. That can break a server that has only one session. Default: true
-        /// if `not_answering` has any other setting.
+        /// Whether a probe opens a session, like a client. That can break a server that has only one session. Default: false,
+        /// unless a rule reads the probe's metrics.
         handshake: Option<bool> = None,
     }
     /// A tool fails, does not answer, or rejects every call after it has worked.

@@ -13,7 +13,7 @@ const IDLE: &str = "trap 'exit 0' TERM; while :; do sleep 1 & wait $!; done";
 const SETTINGS: &str = "
 evaluation_interval: 1s
 actions: { on_warning: alert }
-defaults: { down: { for: 0s }, not_answering: { probes: 1, for: 0s, start_period: 0s }, log_disk: false }";
+defaults: { down: { for: 0s }, not_answering: { probes: 1, for: 0s, start_period: 0s, handshake: true }, log_disk: false }";
 
 /// A server, and the story that every view is to tell about it.
 struct Troubled {

@@ -90,11 +90,11 @@ fn works_with_a_strict_server() {
 
 #[test]
 #[ignore = "needs docker"]
-fn a_monitor_opens_a_session_only_if_its_probe_has_settings() {
+fn a_monitor_opens_a_session_only_if_it_is_asked_to() {
     for (settings, has_handshake) in [
         ("{}", false),
-        ("{ not_answering: { probes: 2 } }", true),
-        ("{ not_answering: { probes: 2, handshake: false } }", false),
+        ("{ not_answering: { probes: 2 } }", false),
+        ("{ not_answering: { probes: 2, handshake: true } }", true),
     ] {
         let (server, dir) = (MockServer::start(strict), test_dir());
         let engine = services::docker();

@@ -11,7 +11,7 @@ use crate::harness::{Process, TestDir, mcpp, test_dir, wait_for, wait_until, wri
 
 const RESTARTING: &str = "
 actions: { on_failure: restart, max_restarts: 2, restart_delay: 100ms }
-defaults: { down: { for: 0s }, not_answering: { probes: 1, for: 0s, start_period: 0s }, log_disk: false }";
+defaults: { down: { for: 0s }, not_answering: { probes: 1, for: 0s, start_period: 0s, handshake: true }, log_disk: false }";
 /// Waits until [`trigger`] is called.
 const AWAIT_TRIGGER: &str = "[ -e /tmp/go ] || { mkfifo /tmp/go; read x </tmp/go; }";
 
@@ -376,7 +376,10 @@ fn a_restart_whose_start_has_failed_is_repeated() {
 #[test]
 #[ignore = "needs docker"]
 fn plain_status_shows_the_page_about_a_server_that_answers_only_500() {
-    let fleet = Fleet::new(docker(), "defaults: { not_answering: { probes: 1, for: 0s, start_period: 0s } }");
+    let fleet = Fleet::new(
+        docker(),
+        "defaults: { not_answering: { probes: 1, for: 0s, start_period: 0s, handshake: true } }",
+    );
     let [broken, locked] = ["500 Internal Server Error", "401 Unauthorized"].map(|status| {
         let answer = format!(r"read request; printf 'HTTP/1.1 {status}\r\nContent-Length: 0\r\nConnection: close\r\n\r\n'; sleep 1");
         let script = format!("cat >/tmp/answer <<'END'\n{answer}\nEND\nexec nc -ll -p 8000 -e sh /tmp/answer");
