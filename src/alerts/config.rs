@@ -460,17 +460,7 @@ impl AlertsReader<'_> {
         metrics: &KnownMetrics,
     ) -> bool {
         let name = given.name.as_str();
-        let built_in = config.default_rules().into_iter().find(|rule| rule.name() == name);
-        // Files of the user may have rules with these names, which then take their place.
-        let is_built_in = built_in.is_some_and(|rule| {
-            !matches!(
-                rule,
-                DefaultRule::OutOfMemory
-                    | DefaultRule::HealthCheck
-                    | DefaultRule::ReplicasMissing
-                    | DefaultRule::CanaryFailing
-            )
-        });
+        let is_built_in = config.default_rules().iter().any(|rule| rule.name() == name);
         let help = if name.trim().is_empty() || name.len() > 200 || name.contains(char::is_control) {
             "use one line of 1 to 200 characters"
         } else if given.kind == RuleKind::Recording {

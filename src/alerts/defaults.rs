@@ -80,17 +80,14 @@ impl DefaultRule {
             [
                 all.crash_loop.get().map(Self::CrashLoop),
                 all.down.get().map(Self::Down),
-                // A file that turns off the rules about failed containers gets no others in their place.
-                all.out_of_memory.unwrap_or(all.crash_loop.get().is_some()).then_some(Self::OutOfMemory),
-                all.down.get().filter(|_| actions.is_none()).map(|_| Self::HealthCheck),
-                all.replicas_missing.unwrap_or(all.down.get().is_some()).then_some(Self::ReplicasMissing),
-                all.canary_failing.unwrap_or(all.down.get().is_some()).then_some(Self::CanaryFailing),
+                all.out_of_memory.unwrap_or(true).then_some(Self::OutOfMemory),
+                actions.is_none().then_some(Self::HealthCheck),
+                all.replicas_missing.unwrap_or(true).then_some(Self::ReplicasMissing),
+                all.canary_failing.unwrap_or(true).then_some(Self::CanaryFailing),
                 all.not_answering.get().map(Self::NotAnswering),
                 all.tool_failing.get().map(Self::ToolFailing),
-                all.requests_refused
-                    .unwrap_or(all.tool_failing.get().is_some())
-                    .then_some(Self::RequestsRefused),
-                all.start_failing.unwrap_or(all.tool_failing.get().is_some()).then_some(Self::StartFailing),
+                all.requests_refused.unwrap_or(true).then_some(Self::RequestsRefused),
+                all.start_failing.unwrap_or(true).then_some(Self::StartFailing),
                 all.tools_changed.then_some(Self::ToolsChanged),
                 all.slower.get().map(Self::Slower),
                 all.silent.get().map(Self::Silent),

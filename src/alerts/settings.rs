@@ -240,18 +240,17 @@ pub enum WarningAction {
 pub struct DefaultRules {
     pub(super) crash_loop: Toggle<CrashLoop>,
     pub(super) down: Toggle<Down>,
-    /// A running server was recently killed for lack of memory. By default it is on if `crash_loop` is.
+    /// A running server was recently killed for lack of memory. Default: true.
     pub(super) out_of_memory: Option<bool>,
-    /// A group has lacked live replicas for a minute. By default it is on if `down` is.
+    /// A group has lacked live replicas for a minute. Default: true.
     pub(super) replicas_missing: Option<bool>,
-    /// A canary was taken out of traffic. By default it is on if `down` is.
+    /// A canary was taken out of traffic. Default: true.
     pub(super) canary_failing: Option<bool>,
     pub(super) not_answering: Toggle<NotAnswering>,
     pub(super) tool_failing: Toggle<ToolFailing>,
-    /// Clients try, and a server serves none of them. By default it is on if `tool_failing` is.
+    /// Clients try, and a server serves none of them. Default: true.
     pub(super) requests_refused: Option<bool>,
-    /// A relay reports that its server does not start, fails its handshake or writes text to stdout. By default it is on if
-    /// `tool_failing` is.
+    /// A relay reports that its server does not start, fails its handshake or writes text to stdout. Default: true.
     pub(super) start_failing: Option<bool>,
     /// A relay reports that a tool was added, removed or changed.
     pub(super) tools_changed: bool,

@@ -142,8 +142,8 @@ fn a_day_at_a_steady_share_of_failures_pages_at_most_twice() {
 }
 
 #[test]
-fn a_rule_of_the_user_may_be_named_out_of_memory() {
-    let rules = "alerts: [{ name: out_of_memory, logs: 'message contains \"OOM\"' }]";
+fn a_rule_of_the_user_may_have_the_name_of_one_that_is_turned_off() {
+    let rules = "defaults: { out_of_memory: false }\nalerts: [{ name: out_of_memory, logs: 'message contains \"OOM\"' }]";
     let timeline = backtest(test_dir().path(), rules, record(START, "web", "ERROR", "OOM"));
     assert_eq!(timeline[0]["rule"], "out_of_memory");
 }
