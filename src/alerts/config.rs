@@ -395,12 +395,6 @@ impl AlertsReader<'_> {
             None => config.poll_interval,
         };
 
-        if let Some(Toggle::Settings(DefaultRules { tool_failing: Toggle::Settings(limits), .. })) =
-            &mut given.defaults
-            && let Some(written) = root.get("defaults").and_then(|all| all.get("tool_failing"))
-        {
-            limits.is_fixed = written.get("failures").or(written.get("percent")).is_some();
-        }
         config.defaults = given.defaults.unwrap_or(config.defaults);
         config.tool_thresholds.extend(given.tool_thresholds.take().unwrap_or_default());
 

@@ -44,7 +44,6 @@ impl HealthSettings {
                 limits.failures = own.failures.unwrap_or(limits.failures);
                 limits.percent = own.percent.unwrap_or(limits.percent);
                 limits.unanswered_for = own.unanswered_for.unwrap_or(limits.unanswered_for);
-                limits.is_fixed |= own.failures.is_some() || own.percent.is_some();
             }
         }
         limits

@@ -175,9 +175,6 @@ thresholds! {
         within: Interval = minutes(15),
         /// How long clients may wait for a tool without a success, or else twice its longest success.
         unanswered_for: Interval = Interval(Duration::from_secs(90)),
-        /// Whether the user has set `failures` or `percent`. They then page whatever the failures are about.
-        #[serde(skip)]
-        is_fixed: bool = false,
     }
     /// A tool is slower than usual.
     Slower {
@@ -227,5 +224,13 @@ thresholds! {
         sink_for: Interval = minutes(15),
         /// Whether a gap in a log fires, or a forwarder's loss.
         gaps: bool = true,
+    }
+}
+
+impl ToolFailing {
+    /// Whether `failures` or `percent` differs from its default. They then page whatever the failures are about.
+    pub(super) fn is_custom(&self) -> bool {
+        let usual = ToolFailing::default();
+        (self.failures, self.percent) != (usual.failures, usual.percent)
     }
 }

@@ -87,12 +87,13 @@ fn a_little_more_than_in_the_past_is_a_warning_and_much_more_pages() {
 }
 
 #[test]
-fn thresholds_that_the_user_has_written_decide_alone() {
+fn thresholds_that_differ_from_the_defaults_decide_alone() {
     for (rules, expected) in [
-        ("defaults: { tool_failing: { percent: 20 } }", &[PAGE][..]),
-        ("tool_thresholds: [ { server: 'sh*', tool: read, percent: 20 } ]", &[PAGE]),
-        ("tool_thresholds: [ { percent: 20 }, { tool: read, percent: 60 } ]", &[]),
-        ("tool_thresholds: [ { server: till, percent: 20 }, { tool: write, percent: 20 } ]", &[WARNING]),
+        ("defaults: { tool_failing: { percent: 15 } }", &[PAGE][..]),
+        ("defaults: { tool_failing: { failures: 5, percent: 20 } }", &[WARNING]),
+        ("tool_thresholds: [ { server: 'sh*', tool: read, percent: 15 } ]", &[PAGE]),
+        ("tool_thresholds: [ { percent: 15 }, { tool: read, percent: 60 } ]", &[]),
+        ("tool_thresholds: [ { server: till, percent: 15 }, { tool: write, percent: 15 } ]", &[WARNING]),
     ] {
         assert_eq!(
             changes(rules, 90, |step| if step % 3 == 1 { miss() } else { success() }),

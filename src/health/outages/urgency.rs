@@ -43,7 +43,8 @@ pub(super) fn unusual_calls(outage: &Outage, unusual: Tally) -> Tally {
 impl TrackedWindow<'_> {
     /// Applies the window to the urgency of a lasting outage. `streak` has the totals before the failures in a row.
     pub(super) fn judge(&self, outage: &mut Outage, unusual: &mut Tally, streak: Option<(Nanos, Tally)>) {
-        if self.limits.is_fixed || outage.urgency == Urgency::Unexplained && self.end - outage.since < DAY {
+        if self.limits.is_custom() || outage.urgency == Urgency::Unexplained && self.end - outage.since < DAY
+        {
             return outage.urgency = Urgency::Unexplained;
         }
 
