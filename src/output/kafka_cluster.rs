@@ -1,9 +1,9 @@
 //! Kafka connection settings shared by the source and the sink, and their librdkafka options.
 
 use std::collections::BTreeMap;
+use std::fs;
 use std::os::unix::fs::FileTypeExt as _;
 use std::sync::Arc;
-use std::{env, fs};
 
 use pem::{EncodeConfig, LineEnding, Pem};
 use rdkafka::client::{Client, DefaultClientContext};
@@ -397,33 +397,16 @@ fn help_for_option(key: &str) -> Option<String> {
     Some(help.to_owned())
 }
 
-/// The certificates that the system's OpenSSL trusts, as PEM. An OpenSSL inside the binary would look for them in the
+/// The roots that all of mcpp's TLS clients trust, as PEM. An OpenSSL inside the binary would look for them in the
 /// directory that was chosen at its build.
 fn system_roots() -> Option<String> {
     let mut roots = rustls_native_certs::load_native_certs().certs;
-    let variables = ["SSL_CERT_FILE", "SSL_CERT_DIR"].map(|name| env::var_os(name).is_some());
-    if adds_system_store(variables, option_env!("OPENSSL_STATIC").is_some()) {
-        for dir in openssl_probe::candidate_cert_dirs() {
-            roots.extend(rustls_native_certs::load_certs_from_paths(None, Some(dir)).certs);
-        }
-    }
-
     // One invalid certificate would make librdkafka refuse them all.
     roots.retain(|root| RootCertStore::empty().add(root.clone()).is_ok());
     let blocks = Vec::from_iter(roots.iter().map(|root| Pem::new("CERTIFICATE", root.as_ref())));
     let format = EncodeConfig::new().set_line_ending(LineEnding::LF);
 
     (!blocks.is_empty()).then(|| pem::encode_many_config(&blocks, format))
-}
-
-/// Whether the system's store counts beside the certificates that `SSL_CERT_FILE` and `SSL_CERT_DIR` name. For OpenSSL,
-/// each variable leaves the other's default in effect. The packages' static librdkafka trusts the store in any case.
-fn adds_system_store([has_file, has_dir]: [bool; 2], is_static: bool) -> bool {
-    match (has_file, has_dir) {
-        (false, false) => false,
-        (true, true) => is_static,
-        _ => true,
-    }
 }
 
 #[cfg(test)]
@@ -473,13 +456,6 @@ mod tests {
                 serde_json::from_str(&format!(r#"{{"brokers": [], {settings}}}"#)).unwrap();
             assert_eq!(cluster.trusts_system_roots(protocol), expected, "{settings}");
         }
-    }
-
-    #[test]
-    fn both_variables_replace_the_system_store_except_in_packages() {
-        assert!(!adds_system_store([true, true], false));
-        assert!(adds_system_store([true, true], true));
-        assert!(adds_system_store([true, false], false));
     }
 
     #[test]

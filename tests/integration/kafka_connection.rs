@@ -92,7 +92,7 @@ fn without_a_ca_the_roots_of_the_system_or_the_environment_are_trusted() {
     for (system, variables, is_trusted) in [
         ("ca", "", true),
         ("other-ca", "", false),
-        ("ca", "SSL_CERT_FILE=other-ca/ca-certificates.crt", true),
+        ("ca", "SSL_CERT_FILE=other-ca/ca-certificates.crt", false),
         ("other-ca", "SSL_CERT_FILE=ca/ca-certificates.crt", true),
         ("other-ca", "SSL_CERT_DIR=ca", true),
         ("ca", "SSL_CERT_FILE=other-ca/ca-certificates.crt SSL_CERT_DIR=other-ca", false),
