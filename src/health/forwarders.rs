@@ -16,7 +16,6 @@ use crate::platform::Deployment;
 use crate::platform::deployment::ContainerState;
 use crate::platform::replica::Wait;
 use crate::sorting::IntoMap as _;
-use crate::telemetry::account::SUSPECTED_GAPS;
 
 /// How long a restarted forwarder must run before it counts as working, and before its crash loop is over.
 const PROBATION: Nanos = MINUTE;
@@ -59,6 +58,8 @@ pub struct Readiness {
 struct Reason {
     reason: String,
     sink: Option<String>,
+    /// Only a loss has one.
+    cause: Option<String>,
 }
 
 /// The pod of an agent or aggregator.
@@ -142,7 +143,7 @@ impl ForwarderPoll {
 }
 
 fn join(reasons: &[Reason]) -> String {
-    let describe = |Reason { reason, sink }: &Reason| match sink {
+    let describe = |Reason { reason, sink, .. }: &Reason| match sink {
         Some(sink) => format!("sink {sink}: {reason}"),
         None => reason.clone(),
     };
@@ -259,17 +260,13 @@ pub struct ForwarderLoss {
     pub id: ForwarderId,
     /// Its cause and count.
     pub text: String,
+    /// Whether it is not known that records are missing.
+    #[serde(default)]
+    pub is_suspected: bool,
     /// When the count last grew.
     pub time: Nanos,
     /// The pod's uid.
     pod: String,
-}
-
-impl ForwarderLoss {
-    /// Whether records are known to be missing.
-    pub fn is_confirmed(&self) -> bool {
-        !self.text.starts_with(SUSPECTED_GAPS)
-    }
 }
 
 /// The losses by process and cause. An account has only their totals, so their times are those of the polls.
@@ -282,9 +279,9 @@ impl ForwarderLosses {
         let ForwarderPoll::Listed { forwarders, .. } = poll else { return };
         let mut reported = BTreeSet::new();
         for Forwarder { id, pod, readiness } in forwarders {
-            for Reason { reason, .. } in readiness.iter().flat_map(|readiness| &readiness.losses) {
-                let cause = reason.trim_end_matches(|c: char| c.is_ascii_digit());
-                let key = format!("{} {} {cause}", pod.id, started(pod).unwrap_or(0));
+            for Reason { reason, cause, .. } in readiness.iter().flat_map(|readiness| &readiness.losses) {
+                let subject = reason.trim_end_matches(|c: char| c.is_ascii_digit());
+                let key = format!("{} {} {subject}", pod.id, started(pod).unwrap_or(0));
                 if reported.insert(key.clone()) && self.0.get(&key).is_none_or(|known| known.text != *reason)
                 {
                     self.0.insert(
@@ -292,6 +289,7 @@ impl ForwarderLosses {
                         ForwarderLoss {
                             id: id.clone(),
                             text: reason.clone(),
+                            is_suspected: cause.as_deref() == Some("suspected_gaps"),
                             time: now,
                             pod: pod.id.clone(),
                         },

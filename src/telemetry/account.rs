@@ -13,9 +13,6 @@ pub use super::health::{Component, Impact};
 use super::health::{Failing, SinkHealth, SourceHealth, UNREADY_AFTER};
 use super::read_counters::GapCause;
 
-/// The text of [`LossCause::SuspectedGaps`], by which a monitor recognises it in the account of an agent of any release.
-pub const SUSPECTED_GAPS: &str = "gaps in which records may be missing";
-
 /// A reason why data does not flow at present.
 #[derive(Clone, Debug)]
 pub struct Fault {
@@ -49,7 +46,8 @@ impl Fault {
 }
 
 /// Why records have not reached a destination, and never will by themselves.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
+#[serde(tag = "cause", content = "sink", rename_all = "snake_case")]
 pub enum LossCause {
     /// Gaps in which records were deleted before they were read.
     Gaps,
@@ -81,7 +79,7 @@ impl fmt::Display for Loss {
         let count = self.count;
         match &self.cause {
             LossCause::Gaps => write!(f, "gaps with records that were deleted unread: {count}"),
-            LossCause::SuspectedGaps => write!(f, "{SUSPECTED_GAPS}: {count}"),
+            LossCause::SuspectedGaps => write!(f, "gaps in which records may be missing: {count}"),
             LossCause::DroppedDatagrams => write!(f, "datagrams that the kernel dropped: {count}"),
             LossCause::UnreadableLogs => write!(f, "logs that could not be read completely: {count}"),
             LossCause::ContainersWithoutLog => write!(f, "containers without a readable log: {count}"),

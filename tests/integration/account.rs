@@ -369,7 +369,7 @@ fn files_that_are_rotated_away_during_backpressure_are_a_gap() {
     write_file(dir.path(), "repaired", "");
 
     wait_until("the gap", || {
-        scrape::get(port, "/readyz").is_some_and(|body| body.contains("deleted unread"))
+        scrape::get(port, "/readyz").is_some_and(|body| body.contains(r#""cause":"gaps""#))
     });
     process.stop().assert_code(0);
 }

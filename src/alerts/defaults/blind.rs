@@ -140,7 +140,7 @@ fn forwarders(limits: Blind, facts: &RuleFacts<'_>) -> Vec<Violation> {
 fn forwarder_losses(facts: &RuleFacts<'_>) -> impl Iterator<Item = Violation> {
     let mut texts = BTreeMap::<_, Vec<&str>>::new();
     for loss in facts.forwarder_losses.after(facts.health.now - GAP_DURATION) {
-        texts.entry((&loss.id, loss.is_confirmed())).or_default().push(&loss.text);
+        texts.entry((&loss.id, !loss.is_suspected)).or_default().push(&loss.text);
     }
 
     texts.into_iter().map(|((id, is_confirmed), texts)| {

@@ -75,9 +75,12 @@ fn ready(running: &RunningPipelines) -> ServerResponse {
             let list = if fault.blocks_readiness() { &mut reasons } else { &mut warnings };
             list.push(fault_to_json(one, fault));
         }
-        losses.extend(
-            account.losses.iter().map(|loss| json!({ "pipeline": one.pipeline, "reason": loss.to_string() })),
-        );
+        for loss in &account.losses {
+            let mut entry = json!(loss.cause);
+            entry["pipeline"] = json!(one.pipeline);
+            entry["reason"] = json!(loss.to_string());
+            losses.push(entry);
+        }
     }
 
     let ready = reasons.is_empty();

@@ -6,6 +6,7 @@ use super::*;
 use crate::event::pod::NODE_LABEL;
 use crate::health::forwarders::{Forwarder, ForwarderId};
 use crate::platform::replica::Replica;
+use crate::telemetry::account::LossCause;
 
 /// A cluster with a server and a working agent on `node-1`, and a working aggregator.
 fn cluster() -> Host {
@@ -115,12 +116,15 @@ fn without_aggregators_the_sink_of_an_agent_gets_the_time_of_any_sink() {
 #[test]
 fn a_loss_fires_whenever_it_grows() {
     let mut host = cluster();
-    for (loss, pages) in [
-        ("dead letters of sink out: 1", true),
-        ("dead letters of sink out: 2", true),
-        ("gaps in which records may be missing: 1", false),
+    let dead_letters = LossCause::DeadLetters("out".to_owned());
+    for (cause, text, pages) in [
+        (&dead_letters, "dead letters of sink out: 1", true),
+        (&dead_letters, "dead letters of sink out: 2", true),
+        (&LossCause::SuspectedGaps, "in any words: 1", false),
     ] {
-        let body = json!({ "reasons": [], "losses": [{ "reason": loss }] });
+        let mut loss = json!(cause);
+        loss["reason"] = json!(text);
+        let body = json!({ "reasons": [], "losses": [loss] });
         host.answer(1, body.clone());
         assert_eq!(host.wait(1), "mcpp_blind");
         assert_eq!(host.is_paging(), pages);
