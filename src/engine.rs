@@ -56,7 +56,7 @@ use crate::telemetry::{BranchCounters, Progress};
 pub use leftovers::{Leftover, ReloadLeftovers};
 pub use run::run;
 pub use single_record::RecordFilter;
-pub use state_dir::{claim_pipeline_dirs, has_checkpoint, pipeline_dir};
+pub use state_dir::{claim_pipeline_dirs, has_checkpoint};
 pub use state_owner::{state_name, states_of_file};
 pub use stop_schedule::StopSignal;
 pub use trial::TrialPlan;

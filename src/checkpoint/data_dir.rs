@@ -287,18 +287,6 @@ pub fn peek(dir: &Path, pipeline: &str) -> Result<Option<Checkpoint>, DataDirErr
     read_document(&path)?.map(|document| parse(&path, &document)).transpose()
 }
 
-/// Checks the format and version of the pipeline's checkpoint file in `dir`, if there is one.
-///
-/// # Errors
-///
-/// The file is unreadable, foreign or of another version.
-pub fn check_version(dir: &Path, pipeline: &str) -> Result<(), DataDirError> {
-    match read_document(&dir.join(format!("{}.checkpoint", file_name(pipeline)))) {
-        Ok(_) | Err(DataDirError::Corrupt { .. }) => Ok(()),
-        Err(error) => Err(error),
-    }
-}
-
 /// Renames a corrupt checkpoint. The journal is emptied first, because its records count from the lost positions.
 fn set_aside(checkpoint: &Path, aside: &Path, journal_path: &Path) -> Result<(), DataDirError> {
     let (journal, _) = open_journal(journal_path)?;

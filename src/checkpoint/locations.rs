@@ -10,16 +10,14 @@ pub fn data_dir(named: Option<&Path>) -> Option<PathBuf> {
     named.map(Path::to_owned).or_else(default)
 }
 
-/// Lists the pipeline directories in a data directory, with their names. The data directory itself comes first, because
-/// older versions stored data there.
-pub fn pipeline_dirs(dir: &Path) -> Vec<(Option<String>, PathBuf)> {
+/// Lists the pipeline directories in a data directory, with their names.
+pub fn pipeline_dirs(dir: &Path) -> Vec<(String, PathBuf)> {
     let entries = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
     let mut all: Vec<_> = entries
         .filter(|path| path.is_dir())
-        .map(|path| (path.file_name().map(|name| name.to_string_lossy().into_owned()), path))
+        .filter_map(|path| Some((path.file_name()?.to_string_lossy().into_owned(), path)))
         .collect();
     all.shared_sort();
-    all.insert(0, (None, dir.to_owned()));
     all
 }
 

@@ -104,7 +104,7 @@ fn describe_failure(name: &str, dir: &Path, cause: &io::Error) -> String {
     }
     let running: Vec<String> = pipeline_dirs(dir)
         .into_iter()
-        .filter_map(|(name, path)| name.filter(|_| connect(&path).is_ok()))
+        .filter_map(|(name, path)| connect(&path).is_ok().then_some(name))
         .collect();
     let help = suggest::help(name, running.iter().map(String::as_str));
     let help = help.as_deref().unwrap_or("start it with `mcpp run`, or pass its --data-dir");

@@ -7,7 +7,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
-use crate::checkpoint::data_dir::{DataDirError, check_version, create_private_dir};
+use crate::checkpoint::data_dir::{DataDirError, create_private_dir};
 use crate::plan::Plan;
 
 use super::{StartError, state_owner};
@@ -25,7 +25,7 @@ pub fn claim_pipeline_dirs(dir: &Path, plans: &mut [Plan]) -> Result<Vec<PathBuf
     let mut homes = Vec::new();
     for plan in plans.iter_mut() {
         let name = state_owner::state_name(dir, plan)?;
-        let home = pipeline_dir(dir, &name)?;
+        let home = dir.join(&name);
         create_dir(&home)?;
         // The first release created it with mode 0755.
         make_private(dir, &home);
@@ -60,16 +60,6 @@ fn make_private(dir: &Path, folder: &Path) {
             "other users have access to events and positions in this directory (mode {mode:04o}); run `chmod 700` on it as its owner"
         );
     }
-}
-
-/// The pipeline's directory.
-///
-/// # Errors
-///
-/// A checkpoint beside the directory shows that the state has another version's layout.
-pub fn pipeline_dir(dir: &Path, pipeline: &str) -> Result<PathBuf, StartError> {
-    check_version(dir, pipeline)?;
-    Ok(dir.join(pipeline))
 }
 
 /// Whether the pipeline's directory contains a checkpoint.

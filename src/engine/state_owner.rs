@@ -33,7 +33,7 @@ struct State {
 
 impl State {
     fn read_all(dir: &Path) -> Vec<State> {
-        let named = pipeline_dirs(dir).into_iter().filter_map(|(name, home)| Some((name?, home)));
+        let named = pipeline_dirs(dir).into_iter();
         named.map(|(name, home)| State { owner: read_owner(&home), name, home }).collect()
     }
 

@@ -48,7 +48,7 @@ pub struct SavedCounts {
 
 impl SavedCounts {
     /// Loads the counts of `deployments` from those of the pipeline directories `homes` that are in use.
-    pub fn load(homes: &[(Option<String>, PathBuf)], deployments: &[Deployment]) -> SavedCounts {
+    pub fn load(homes: &[(String, PathBuf)], deployments: &[Deployment]) -> SavedCounts {
         let mut all = SavedCounts::default();
         for (name, home) in running(homes) {
             let left: Vec<&Deployment> = deployments
@@ -64,14 +64,13 @@ impl SavedCounts {
     }
 }
 
-fn running(homes: &[(Option<String>, PathBuf)]) -> impl Iterator<Item = (&String, &PathBuf)> {
-    let named = homes.iter().filter_map(|(name, home)| Some((name.as_ref()?, home)));
-    named.filter(|(name, home)| data_dir::is_running(home, name))
+fn running(homes: &[(String, PathBuf)]) -> impl Iterator<Item = &(String, PathBuf)> {
+    homes.iter().filter(|(name, home)| data_dir::is_running(home, name))
 }
 
 /// The stand-ins of the templates whose one-call containers a running pipeline has counted. The container engine shows
 /// them only during a call.
-pub fn counted_stand_ins(homes: &[(Option<String>, PathBuf)]) -> Vec<Deployment> {
+pub fn counted_stand_ins(homes: &[(String, PathBuf)]) -> Vec<Deployment> {
     let mut templates = BTreeSet::new();
     for saved in running(homes).filter_map(|(name, home)| data_dir::peek(home, name).ok()?) {
         saved.folds.values().for_each(|totals| templates.extend(saved_templates(&totals.get())));

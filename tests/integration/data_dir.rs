@@ -60,11 +60,7 @@ fn files_of_a_newer_version_are_left_unchanged() {
     let data = dir.path().join("data");
     let spool = data.join("app/spool/app/out");
     for (path, newer) in [
-        (
-            data.join("app.checkpoint"),
-            &br#"{"format":"mcpp checkpoint","version":9,"saved":"elsewhere"}"#[..],
-        ),
-        (data.join("app/app.checkpoint"), br#"{"format":"mcpp checkpoint","version":9,"saved":{}}"#),
+        (data.join("app/app.checkpoint"), &br#"{"format":"mcpp checkpoint","version":9,"saved":{}}"#[..]),
         (data.join("app/app.cuts"), b"mcpp cuts 9\nin a future format"),
         (spool.join("cursor"), b"mcpp spool cursor 9 with more words\n"),
         (spool.join("00000000000000000900.spool"), b"mcpp spool 9\n\0\0\0and what comes then"),

@@ -31,15 +31,15 @@ pub(super) struct DlqScope {
 
 /// A dead-letter directory.
 pub(super) struct DlqDirectory {
-    /// The owning pipeline; `None` for the shared directory of older versions.
-    pub(super) pipeline: Option<String>,
+    /// The owning pipeline.
+    pub(super) pipeline: String,
     pub(super) path: PathBuf,
 }
 
 impl DlqDirectory {
     /// Returns a sink's display name, prefixed with the pipeline.
     pub(super) fn name(&self, sink: &str) -> String {
-        self.pipeline.iter().map(|pipeline| format!("{pipeline}/")).collect::<String>() + sink
+        format!("{}/{sink}", self.pipeline)
     }
 }
 
@@ -55,15 +55,14 @@ pub(super) fn directory_of(flag: &DataDirFlag, plan: &Plan) -> Result<DlqDirecto
 }
 
 fn directory_named(flag: &DataDirFlag, pipeline: String) -> Result<DlqDirectory, CommandError> {
-    let home = engine::pipeline_dir(&resolve_data_dir(flag)?, &pipeline)
-        .map_err(|error| fail(&error_chain(&error)))?;
+    let home = resolve_data_dir(flag)?.join(&pipeline);
     if !home.is_dir() {
         return Err(fail(&format!(
             "no saved data for pipeline `{pipeline}`; `mcpp dlq list` shows the pipelines with dead letters, and `name:` in a \
              file selects one"
         )));
     }
-    Ok(DlqDirectory { pipeline: Some(pipeline), path: home.join("dead-letters") })
+    Ok(DlqDirectory { pipeline, path: home.join("dead-letters") })
 }
 
 /// Returns the dead-letter directory of the selected pipeline, or those of all pipelines.

@@ -29,7 +29,7 @@ pub(super) struct CountedCalls {
 }
 
 /// The directories of the pipelines whose counts may be used.
-pub(super) fn pipelines(args: &MetricsArgs) -> Result<Vec<(Option<String>, PathBuf)>, CommandError> {
+pub(super) fn pipelines(args: &MetricsArgs) -> Result<Vec<(String, PathBuf)>, CommandError> {
     let dir = match &args.data_dir {
         Some(dir) => Some(existing_data_dir(Some(dir))?),
         None => data_dir(None),
@@ -45,7 +45,7 @@ pub(super) async fn count(
     engine: &EngineChoice,
     period: Period,
     chosen: &[Deployment],
-    pipelines: &[(Option<String>, PathBuf)],
+    pipelines: &[(String, PathBuf)],
 ) -> Result<CountedCalls, CommandError> {
     let rows: Vec<_> = chosen.iter().map(|one| one.to_stand_in().unwrap_or_else(|| one.clone())).collect();
     let running = SavedCounts::load(pipelines, &rows);
