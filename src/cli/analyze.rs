@@ -26,7 +26,6 @@ use crate::event::{CallSignal, Nanos, unix_now};
 use crate::reading::arguments::{Arguments, Subject};
 use crate::reading::inputs::Inputs;
 use crate::reading::{Period, ReadOutcome};
-use crate::text::human::READABLE_ALIASES;
 use crate::text::json_yaml::to_json;
 use crate::wording::count;
 
@@ -70,7 +69,7 @@ pub struct AnalyzeArgs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum ReportFormat {
     /// Tables for a terminal.
-    #[value(aliases = READABLE_ALIASES)]
+    #[value(alias = "table")]
     Text,
     /// One object with all findings.
     Json,

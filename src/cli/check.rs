@@ -16,7 +16,6 @@ use crate::plan::file_kind::FileKind;
 use crate::plan::files::read_files;
 use crate::plan::{CheckOptions, LoadError, Plan};
 use crate::telemetry::error_chain;
-use crate::text::human::READABLE_ALIASES;
 
 pub(super) mod inputs;
 mod outputs;
@@ -55,7 +54,7 @@ pub struct CheckArgs {
 pub enum CheckFormat {
     /// Findings on stderr, the plan on stdout.
     #[default]
-    #[value(aliases = READABLE_ALIASES)]
+    #[value(alias = "table")]
     Text,
     /// One JSON document on stdout.
     Json,

@@ -19,7 +19,6 @@ use crate::platform::probe::Prober;
 use crate::platform::select::{ResolvedSelection, Selection};
 use crate::platform::{Deployment, SharedBackend};
 use crate::sorting::SharedSort as _;
-use crate::text::human::READABLE_ALIASES;
 use selection::SelectionFlags;
 
 /// Output format for deployments.
@@ -27,7 +26,7 @@ use selection::SelectionFlags;
 pub enum DeploymentFormat {
     /// Human-readable table.
     #[default]
-    #[value(aliases = READABLE_ALIASES)]
+    #[value(alias = "table")]
     Text,
     /// JSON.
     Json,

@@ -17,7 +17,6 @@ use crate::output::dead_letter::files::{self, StoredLetter};
 use crate::plan::{CheckOptions, Plan};
 use crate::sorting::SharedSort as _;
 use crate::telemetry::error_chain;
-use crate::text::human::READABLE_ALIASES;
 use crate::text::human::blank_controls;
 
 use super::{
@@ -69,7 +68,7 @@ struct DlqListArgs {
 /// Output format of `mcpp dlq list`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum DlqFormat {
-    #[value(aliases = READABLE_ALIASES)]
+    #[value(alias = "table")]
     Text,
     Json,
 }

@@ -171,14 +171,11 @@ pub struct LogsArgs {
 pub enum LogFormat {
     /// Human-readable text.
     #[default]
-    #[value(aliases = ["auto", "table", "human"])]
+    #[value(alias = "table")]
     Text,
     /// NDJSON: one object per record.
     #[value(aliases = ["ndjson", "jsonl"])]
     Json,
-    /// `text` with `--color never`.
-    #[value(hide = true)]
-    Plain,
     /// The original text.
     Raw,
 }
@@ -277,7 +274,7 @@ impl LogsArgs {
         self.tools == ToolDetail::Auto
             && env.terminal
             && self.writes_to_stdout()
-            && matches!(self.format, LogFormat::Text | LogFormat::Plain)
+            && self.format == LogFormat::Text
             && self.context_counts() == (0, 0)
             && self.fail_on.is_none()
     }
@@ -349,7 +346,7 @@ impl LogsArgs {
     }
 
     fn audience(&self) -> Audience {
-        let is_text = matches!(self.format, LogFormat::Text | LogFormat::Plain);
+        let is_text = self.format == LogFormat::Text;
         Audience::of_output(is_text && self.to.is_none() && !self.is_check())
     }
 
@@ -540,15 +537,15 @@ impl LogsArgs {
     fn to_sink(&self, env: LogsEnvironment) -> Value {
         let format = match self.format {
             _ if self.shows_call_lines(env) => "calls",
-            LogFormat::Text | LogFormat::Plain => "text",
+            LogFormat::Text => "text",
             LogFormat::Json => "json",
             LogFormat::Raw => "raw",
         };
-        let color = match (self.color, self.format) {
-            _ if self.no_color || self.format == LogFormat::Plain || self.output.is_some() => "never",
-            (ColorFlag::Always, _) => "always",
-            (ColorFlag::Never, _) => "never",
-            (ColorFlag::Auto, _) => "auto",
+        let color = match self.color {
+            _ if self.no_color || self.output.is_some() => "never",
+            ColorFlag::Always => "always",
+            ColorFlag::Never => "never",
+            ColorFlag::Auto => "auto",
         };
         let mut console = json!({
             "format": format, "color": color, "utc": self.input.utc, "order": "time", "timestamps": self.timestamps,
@@ -585,7 +582,7 @@ impl LogsArgs {
                 ));
             }
         }
-        if matches!(self.format, LogFormat::Raw | LogFormat::Plain) {
+        if self.format == LogFormat::Raw {
             return Err("--to sends JSON; remove --format".to_owned());
         }
         let mut headers = Map::new();

@@ -28,7 +28,6 @@ use crate::platform::select::Selection;
 use crate::platform::status_collector::StatusCollector;
 use crate::reading::arguments::{Arguments, Subject};
 use crate::reading::{LastMetrics, Period, backend_source};
-use crate::text::human::READABLE_ALIASES;
 use render::{MetricsRow, MetricsView};
 
 mod counting;
@@ -87,7 +86,7 @@ pub enum MetricsOutput {
     /// One line per deployment.
     Csv,
     /// Human-readable table.
-    #[value(aliases = READABLE_ALIASES)]
+    #[value(alias = "table")]
     Text,
 }
 

@@ -33,7 +33,6 @@ use crate::platform::select::ResolvedSelection;
 use crate::platform::status_collector::StatusCollector;
 use crate::sorting::SharedSort as _;
 use crate::text::human;
-use crate::text::human::READABLE_ALIASES;
 use crate::text::human::table::{Colour, TableCell, framed, pairs, wrap};
 use crate::text::json_yaml::{to_json, to_json_line, to_yaml};
 use live_screen::LiveScreen;
@@ -159,7 +158,7 @@ impl HealthLimits {
 pub enum StatusFormat {
     /// Human-readable table.
     #[default]
-    #[value(aliases = READABLE_ALIASES)]
+    #[value(alias = "table")]
     Text,
     /// JSON.
     Json,

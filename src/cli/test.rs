@@ -10,7 +10,6 @@ use crate::plan::PipelineText;
 use crate::plan::files::read_files;
 use crate::test_runner;
 use crate::test_runner::results::{self, FileResult};
-use crate::text::human::READABLE_ALIASES;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -35,7 +34,7 @@ pub struct TestArgs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum TestFormat {
     /// One line per test, and the differences.
-    #[value(aliases = READABLE_ALIASES)]
+    #[value(alias = "table")]
     Text,
     /// JUnit XML, for CI servers.
     Junit,

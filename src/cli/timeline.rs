@@ -12,7 +12,6 @@ use crate::alerts::notify::{Notification, details};
 use crate::event::time_resolution::DefaultZone;
 use crate::event::{Nanos, time};
 use crate::monitor::{MonitorEvent, MonitorReporter};
-use crate::text::human::READABLE_ALIASES;
 
 const TIME_FORMAT: &str = "%Y-%m-%d %H:%M:%S";
 
@@ -21,7 +20,7 @@ const TIME_FORMAT: &str = "%Y-%m-%d %H:%M:%S";
 pub enum TimelineFormat {
     /// Local time, event and text.
     #[default]
-    #[value(aliases = READABLE_ALIASES)]
+    #[value(alias = "table")]
     Text,
     /// One JSON object per line.
     #[value(aliases = ["ndjson", "jsonl"])]

@@ -25,7 +25,7 @@ use crate::output::line_format::{LineFormat, has_no_line};
 use crate::output::time_merge::{FrameQueue, LastFrames, MergeError, TimeMerge};
 use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, SendError, Sink, SinkKind};
 use crate::text::event_fields::check_time_is_kept;
-use crate::text::human::{CallLine, DisplayZone, Human, Printer, READABLE_ALIASES};
+use crate::text::human::{CallLine, DisplayZone, Human, Printer};
 
 mod call_view;
 mod context_view;
@@ -66,7 +66,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
 pub fn from_settings(given: &Settings<'_>, diags: &mut Diags) -> Option<Console> {
     let settings: ConsoleSettings = given.read(diags)?;
     let format = match settings.format.as_str() {
-        name if name == "text" || READABLE_ALIASES.contains(&name) => Some(ConsoleFormat::Human),
+        "text" => Some(ConsoleFormat::Human),
         "calls" => Some(ConsoleFormat::Calls),
         other => LineFormat::parse(other, given, "text, ", diags).map(ConsoleFormat::Line),
     };

@@ -35,9 +35,6 @@ pub mod table;
 
 pub use call_line::{CallLine, http_status};
 pub use printer::{DisplayZone, Printer};
-
-/// The other spellings of the format `text`, which is for people.
-pub const READABLE_ALIASES: [&str; 3] = ["table", "human", "plain"];
 pub use quantities::{BARS, UNKNOWN, bytes, duration, percent, time_span};
 pub use sanitize::{blank_controls, clean};
 pub use short_names::ShortNames;

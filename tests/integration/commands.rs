@@ -306,12 +306,8 @@ fn the_human_form_has_time_name_level_and_message() {
     assert!(utc.text().contains("16:47:02.000 weather WARN  slow upstream"), "{}", utc.text());
     let colored = run(&["--color", "always"]).output().assert_code(0);
     assert!(colored.text().contains('\u{1b}'));
-    for (flags, variable) in
-        [(&["--no-color"] as &[&str], "CLICOLOR_FORCE"), (&["--format", "plain"], "CLICOLOR_FORCE")]
-    {
-        let plain = run(flags).env(variable, "1").output().assert_code(0);
-        assert!(!plain.text().contains('\u{1b}'), "{flags:?}");
-    }
+    let plain = run(&["--no-color"]).env("CLICOLOR_FORCE", "1").output().assert_code(0);
+    assert!(!plain.text().contains('\u{1b}'));
 }
 
 #[test]
@@ -336,7 +332,7 @@ fn output_is_written_to_a_file() {
         std::fs::read_to_string(&out).unwrap()
     };
     assert_eq!(export::parse(to("json").as_bytes()).len(), 4);
-    let human = to("auto");
+    let human = to("text");
     assert!(human.contains("upstream gone") && !human.contains('{'), "the file is overwritten: {human}");
 }
 

@@ -202,7 +202,7 @@ fn jumping_and_extreme_timestamps_lose_no_lines() {
         for number in 0..times.len() {
             assert_eq!(all.matches(&format!("line {number}")).count(), 1, "{name}: {all}");
         }
-        for format in ["plain", "raw"] {
+        for format in ["text", "raw"] {
             let output = mcpp(["logs", "--file", &path, "--format", format]).output().assert_code(0);
             let shown = output.text().lines().filter(|line| line.contains("line ")).count();
             assert_eq!(shown, times.len(), "{name}: {}", output.text());
@@ -570,7 +570,7 @@ fn full_output_disk_fails_with_the_cause() {
 fn closed_pipe_exits_successfully() {
     let dir = test_dir();
     let path = write_file(dir.path(), "a.log", "2026-01-27T16:47:00Z INFO line\n".repeat(200_000));
-    for format in ["plain", "json", "raw"] {
+    for format in ["text", "json", "raw"] {
         let mut child = isolated(env!("CARGO_BIN_EXE_mcpp"))
             .args(["logs", "--file", &path, "--format", format])
             .stdin(Stdio::null())

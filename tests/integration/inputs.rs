@@ -326,7 +326,7 @@ fn a_word_that_names_a_folder_is_explained_and_not_read_in_place_of_a_deployment
 }
 
 #[test]
-fn every_spelling_of_the_readable_format_gives_the_same_text() {
+fn the_format_table_is_text() {
     let dir = test_dir();
     let path = write_file(dir.path(), "shop.log", log());
     for words in
@@ -334,7 +334,7 @@ fn every_spelling_of_the_readable_format_gives_the_same_text() {
     {
         let text =
             |name| mcpp(words).args([&path, "--format", name]).output().assert_code(0).text().to_owned();
-        assert_eq!(["table", "human", "plain"].map(text).to_vec(), vec![text("text"); 3], "{words:?}");
+        assert_eq!(text("table"), text("text"), "{words:?}");
     }
 }
 

@@ -323,7 +323,7 @@ fn an_existing_file_keeps_its_mode() {
 fn logs_redaction_also_applies_to_forwarded_events() {
     let (web, dir) = (MockServer::start(|_| HttpReply::status(200)), test_dir());
     let text = "2026-01-27T16:47:30.001Z INFO login password=hunter2-of-anna ok\n";
-    for format in ["auto", "json", "raw"] {
+    for format in ["text", "json", "raw"] {
         let logs = |more: &[&str]| {
             mcpp(["logs", "-", "--format", format])
                 .args(more)

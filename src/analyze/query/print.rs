@@ -12,7 +12,6 @@ use crate::event::{SECOND, Value, json};
 use crate::expr::quantity;
 use crate::lexer::controls::escape_bytes;
 use crate::text::csv::text_cell;
-use crate::text::human::READABLE_ALIASES;
 use crate::text::human::table::{self, TableCell, truncate_middle};
 use crate::text::human::{self, UNKNOWN};
 use crate::text::ndjson;
@@ -34,7 +33,7 @@ const BAR_WIDTH: usize = 30;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum QueryFormat {
     /// Aligned columns, for reading.
-    #[value(aliases = READABLE_ALIASES)]
+    #[value(alias = "table")]
     Text,
     /// One JSON object per line. Durations are in milliseconds.
     #[value(aliases = ["ndjson", "jsonl"])]
