@@ -66,7 +66,7 @@ const DESKTOP_HELP: &str = "Print the changed entries that record every call of 
 /// Arguments of `mcpp doctor`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES, mut_arg("host", one_host))]
-#[command(mut_arg("inputs", |arg| arg.value_name("DEPLOYMENT").help(INPUTS_HELP)), mut_arg("since", |arg| arg.help(SINCE_HELP)))]
+#[command(mut_arg("inputs", |arg| arg.help(INPUTS_HELP)), mut_arg("since", |arg| arg.help(SINCE_HELP)))]
 #[command(mut_arg("desktop", |arg| arg.help(DESKTOP_HELP).conflicts_with_all(["inputs", "file", "all"])))]
 pub struct DoctorArgs {
     /// The logs to read.

@@ -2,7 +2,6 @@
 //!
 //! The comment of a flag is its text in `--help`. `-h` shows the start of that text, and omits the rare flags.
 
-use clap::builder::PossibleValue;
 use clap::{Arg, Command};
 
 /// The commands by task.
@@ -161,27 +160,9 @@ fn lay_out_command(mut command: Command, path: &str) -> Command {
         let short = examples.map(|line| format!("{line}\n")).collect::<String>() + "\n" + &more;
         command = command.after_help(short).after_long_help(unwrap_paragraphs(&text));
     }
-    if let Some(template) = choice_template(&command) {
-        command = command.help_template(template);
-    }
     command.mut_subcommands(|below| {
         let path = format!("{path} {}", below.get_name());
         lay_out_command(below, &path)
-    })
-}
-
-/// Keeps an only argument on one line with its choices, where scripts look for them. `--help` would spread them over four.
-fn choice_template(command: &Command) -> Option<String> {
-    let [arg] = command.get_positionals().collect::<Vec<_>>()[..] else { return None };
-    let choices = arg.get_possible_values();
-    let choices: Vec<_> = choices.iter().map(PossibleValue::get_name).collect();
-    let (name, text) = (arg.get_value_names()?.first()?, arg.get_help()?);
-    let style = command.get_styles().get_header();
-    (!choices.is_empty()).then(|| {
-        let line = format!("<{name}>  {text} [possible values: {}]", choices.join(", "));
-        format!(
-            "{INTRODUCTION}{style}Arguments:{style:#}\n  {line}\n\n{style}Options:{style:#}\n{{options}}{{after-help}}"
-        )
     })
 }
 

@@ -33,7 +33,7 @@ pub(super) mod targets;
 pub struct InputFlags {
     /// Deployments, files, directories, quoted globs or s3://BUCKET/PREFIX; `-` reads standard input. A deployment is
     /// a name, pattern, id, template, group or Compose service.
-    #[arg(value_name = "FILE|DIR|NAME|-")]
+    #[arg(value_name = "INPUT")]
     pub inputs: Vec<String>,
     /// Read these inputs as files: text, NDJSON, container engine logs, exports of log services, zip or tar, also
     /// compressed.

@@ -72,7 +72,6 @@ const LINES_AND_FAILURES: &str = "(not event.kind == \"tool_call\") or exists(to
 /// Arguments of `mcpp logs`.
 #[derive(Clone, Debug, Default, Args)]
 #[command(after_help = EXAMPLES, mut_arg("kube_context", |arg| arg.visible_alias(None)))]
-#[command(mut_arg("inputs", |arg| arg.value_name("TARGET")))]
 #[command(mut_arg("until", |arg| arg.help("Read records up to this time. With --follow, exit once they have been shown")))]
 #[command(mut_arg("zone", |arg| arg.help("Show times in this time zone: +02:00, Europe/Berlin")))]
 pub struct LogsArgs {

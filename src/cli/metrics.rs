@@ -55,7 +55,7 @@ const INPUTS_HELP: &str = "Deployments, files, directories or s3://BUCKET/PREFIX
 /// Arguments of `mcpp metrics`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES, mut_arg("host", one_host), mut_arg("zone", |arg| arg.hide(true)))]
-#[command(mut_arg("inputs", |arg| arg.value_name("TARGET").help(INPUTS_HELP)))]
+#[command(mut_arg("inputs", |arg| arg.help(INPUTS_HELP)))]
 pub struct MetricsArgs {
     #[command(flatten)]
     input: InputFlags,

@@ -63,7 +63,7 @@ const ONLY_RUNS: &str = "no probe, health check or recent call shows that it wor
 #[derive(Clone, Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct StatusArgs {
-    #[arg(value_name = "NAME", help = TARGETS_HELP)]
+    #[arg(value_name = "TARGET", help = TARGETS_HELP)]
     names: Vec<String>,
     #[command(flatten)]
     selection: SelectionFlags,

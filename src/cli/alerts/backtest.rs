@@ -30,7 +30,7 @@ const INPUTS_HELP: &str = "Alerts files, and the logs to read: deployments, file
                            `-` reads standard input. Without an alerts file, test the default rules";
 
 #[derive(Debug, Args)]
-#[command(after_help = EXAMPLES, mut_arg("inputs", |arg| arg.value_name("FILE").help(INPUTS_HELP)))]
+#[command(after_help = EXAMPLES, mut_arg("inputs", |arg| arg.help(INPUTS_HELP)))]
 pub(super) struct BacktestArgs {
     #[command(flatten)]
     input: InputFlags,
