@@ -36,7 +36,7 @@ def upgrade(*flags: object, chart: Path = CHART) -> str:
 
 
 def change(values: str) -> str:
-    return upgrade("--reuse-values", "--set", values)
+    return upgrade("--reset-then-reuse-values", "--set", values)
 
 
 def volumes() -> dict[str, str]:
@@ -220,7 +220,7 @@ class Chart(ClusterCase):
         self.assertEqual(list(installed), ["mcpp-aggregator-0"])
 
         self.assertIn('first set only kafka.readAs to ["unnamed","east"]', self.refusal("clusterName=east"))
-        self.assertNotIn("WARNING", upgrade("--reuse-values"))
+        self.assertNotIn("WARNING", upgrade("--reset-then-reuse-values"))
         self.assert_each_line_arrives_once()
         self.assertEqual(volumes(), installed)
         self.assertEqual(scrape(pod_address("aggregator", 9598), "mcp_tool_calls_total"), 7)
@@ -234,7 +234,7 @@ class Chart(ClusterCase):
         self.assert_each_line_arrives_once()
         self.assertIn('first set only kafka.readAs to ["unnamed","east","west"]', self.refusal("clusterName=west,kafka.readAs={unnamed}"))
         installed["mcpp-monitor-0"] = volumes()["mcpp-monitor-0"]
-        upgrade("--reuse-values")
+        upgrade("--reset-then-reuse-values")
 
         for values in ("aggregator.storage=1Gi", "aggregator.storageClass=fast", "monitor.storage=500Mi"):
             self.assertIn("delete pvc", self.refusal(values))
@@ -251,7 +251,7 @@ class Chart(ClusterCase):
         self.assert_each_line_arrives_once()
         self.assertEqual(volumes(), installed)
 
-        notes = upgrade("--dry-run=server", "--reuse-values", "--set=kafka.readAs={east}")
+        notes = upgrade("--dry-run=server", "--reset-then-reuse-values", "--set=kafka.readAs={east}")
         self.assertRegex(notes, 'WARNING: .* deliver the records of "east" again')
 
     def test_rendered_agents_wait_until_every_consumer_reads_their_name(self) -> None:

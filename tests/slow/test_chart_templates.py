@@ -81,13 +81,6 @@ class ChartTemplates(Case):
             self.helm("template", chart, "--values", self.write("values.json", json.dumps(values)))
         return re.findall(r"^  (.*)", str(caught.exception), re.MULTILINE)
 
-    def test_released_defaults_render_the_same_objects(self) -> None:
-        """`--reuse-values` renders with the installed chart's defaults."""
-        reused = shutil.copytree(CHART, self.dir / "reused")
-        shutil.copy(RELEASED_CHART / "values.yaml", reused)
-        for kafka in ({}, KAFKA):
-            self.assertEqual(self.render(reused, kafka=kafka), self.render(kafka=kafka))
-
     def test_released_values_keep_names_claims_and_groups(self) -> None:
         for storage in ({}, {"storage": ""}, {"storage": "3Gi", "storageClass": "fast"}):
             old = self.render(RELEASED_CHART, kafka=KAFKA, aggregator=storage, monitor=storage)
@@ -97,12 +90,9 @@ class ChartTemplates(Case):
                 self.assertEqual(*(one[f"StatefulSet/one-{part}"]["spec"] | {"template": None} for one in (old, new)))
                 self.assertEqual(*(self.pipeline(one, part)["sources"]["agents"]["kafka"] for one in (old, new)))
 
-    def test_released_values_add_no_key_that_a_pinned_image_would_refuse(self) -> None:
-        for alerts in ({}, {"defaults": {"silent": False}}, {"slack": {"webhook_url": "${HOOK}"}}):
-            old = self.render(RELEASED_CHART, kafka=KAFKA, monitor={"alerts": alerts})
-            new = self.render(kafka=KAFKA, monitor={"alerts": alerts})
-            self.assertEqual(self.pipeline(new, "monitor")["alerts"], self.pipeline(old, "monitor")["alerts"])
-            self.assertIn({"name": "MCPP_FORWARDERS_AGENTS", "value": "one-agent"}, pod(new, "monitor")["spec"]["containers"][0]["env"])
+    def test_the_monitor_gets_the_names_of_the_forwarders(self) -> None:
+        variables = pod(self.render(kafka=KAFKA), "monitor")["spec"]["containers"][0]["env"]
+        self.assertIn({"name": "MCPP_FORWARDERS_AGENTS", "value": "one-agent"}, variables)
 
     def test_the_first_name_decides_the_groups(self) -> None:
         for read_as, suffix in (([], ".east"), (["unnamed", "west"], ""), (["west"], ".west")):

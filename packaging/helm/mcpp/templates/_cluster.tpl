@@ -10,7 +10,7 @@ Consumers select records by the field `mcpp_cluster`, because a log line may hav
 
 {{/* The clusters whose records the release reads, with commas. The first names the consumer groups. */}}
 {{- define "mcpp.readAs" -}}
-{{ append (.Values.kafka.readAs | default list | toStrings) (include "mcpp.cluster" .) | uniq | join "," }}
+{{ append (toStrings .Values.kafka.readAs) (include "mcpp.cluster" .) | uniq | join "," }}
 {{- end }}
 
 {{- define "mcpp.group" -}}
@@ -95,7 +95,7 @@ Consumers always read the name of their groups, so only another name needs the t
 {{- end }}
 
 {{- define "mcpp.checkClusterNames" -}}
-{{- range append (.Values.kafka.readAs | default list | toStrings) (include "mcpp.cluster" .) }}
+{{- range append (toStrings .Values.kafka.readAs) (include "mcpp.cluster" .) }}
   {{- if not (regexMatch "^[a-zA-Z0-9][a-zA-Z0-9._-]*$" .) }}
     {{- fail (printf "invalid name %q in clusterName or kafka.readAs; use letters and digits, and then also `.`, `_` and `-`" .) }}
   {{- end }}

@@ -1,7 +1,5 @@
 {{/*
 A template for one part takes a dict with `root`, the chart's context, and `part`: agent, aggregator or monitor.
-
-`helm upgrade --reuse-values` supplies the defaults of the installed chart, so any value that a released chart lacks may be absent.
 */}}
 
 {{- define "mcpp.name" -}}
@@ -82,15 +80,15 @@ data:
 
 {{/* Empty for aggregators that use the namespace's default account, with its pull secrets and cloud identity. */}}
 {{- define "mcpp.serviceAccountName" -}}
-{{- $account := (get .root.Values .part).serviceAccount | default dict }}
+{{- $account := (get .root.Values .part).serviceAccount | required (print .part ".serviceAccount is missing; upgrade with --reset-then-reuse-values") }}
 {{- if or (ne .part "aggregator") $account.name $account.annotations }}
 {{- $account.name | default (include "mcpp.name" .) }}
 {{- end }}
 {{- end }}
 
 {{- define "mcpp.serviceAccount" -}}
-{{- $account := (get .root.Values .part).serviceAccount | default dict }}
-{{- if and (include "mcpp.serviceAccountName" .) (dig "create" true $account) -}}
+{{- $account := (get .root.Values .part).serviceAccount }}
+{{- if and (include "mcpp.serviceAccountName" .) $account.create -}}
 apiVersion: v1
 kind: ServiceAccount
 metadata:

@@ -1,4 +1,4 @@
-{{/* The names that the monitor watches, or nothing. They become variables, because a pinned older image would refuse a new key. */}}
+{{/* The names that the monitor watches, or nothing. They become variables, which also reach alerts that are in files. */}}
 {{- define "mcpp.forwarders" -}}
 {{- $names := dict }}
 {{- if .Values.agent.enabled }}
@@ -7,7 +7,7 @@
 {{- if and .Values.kafka.brokers .Values.aggregator.replicas }}
   {{- $_ := include "mcpp.name" (dict "root" . "part" "aggregator") | set $names "aggregators" }}
 {{- end }}
-{{- if and $names (dig "watchForwarders" true .Values.monitor) }}
+{{- if and $names .Values.monitor.watchForwarders }}
   {{- set $names "namespace" .Release.Namespace | toJson }}
 {{- end }}
 {{- end }}
