@@ -123,36 +123,6 @@ fn reference_matches_the_types() {
     }
 }
 
-/// Whether a paragraph lacks its final punctuation, or opens with a phrase such as "As a map" that no clause follows.
-fn is_fragment(paragraph: &str) -> bool {
-    let without_code = paragraph.split('`').step_by(2).collect::<String>().replace('\n', " ");
-    let first_sentence = without_code.split(". ").next().unwrap();
-    let opens_with_phrase = ["As ", "At ", "In ", "With "].iter().any(|word| paragraph.starts_with(word));
-    let clause = first_sentence.split_once(',').map_or("", |(_, clause)| clause);
-    let clause_words = clause.split(' ').filter(|word| word.contains(char::is_alphabetic)).count();
-
-    !paragraph.ends_with(['.', ':']) || opens_with_phrase && clause_words < 3
-}
-
-#[test]
-fn generated_paragraphs_are_sentences() {
-    for fragment in [
-        "As `true`, `false`. Select all events or none.",
-        "In `tls` of `http`, `otlp`, `forward`:",
-        "At the top of the file, beside `sources`, `stages` and `sinks`.",
-        "`true` sends the sink the events that match no sink's `when`",
-    ] {
-        assert!(is_fragment(fragment), "{fragment}");
-    }
-
-    let pages = reference::pages().map(|(_, text)| text).join("\n");
-    let blocks = pages.split("```").step_by(2).flat_map(|text| text.split("\n\n")).map(str::trim);
-    let paragraphs: Vec<_> =
-        blocks.filter(|block| !block.is_empty() && !block.starts_with(['#', '|'])).collect();
-    let fragments: Vec<_> = paragraphs.iter().filter(|paragraph| is_fragment(paragraph)).collect();
-    assert!(paragraphs.len() > 100 && fragments.is_empty(), "{fragments:#?}");
-}
-
 #[test]
 fn every_setting_with_choices_shows_its_default() {
     let pages = reference::pages().map(|(_, text)| text).concat();

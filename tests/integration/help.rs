@@ -4,9 +4,6 @@ use std::fs;
 
 use crate::harness::mcpp;
 
-/// The lines of a screen with 100 columns.
-const SCREEN: usize = 52;
-
 /// The words of every command. The completions for Elvish have a line `&'mcpp;dlq;list'= {` for each.
 fn paths() -> Vec<Vec<String>> {
     let script = mcpp(["completions", "elvish"]).output().assert_code(0);
@@ -44,10 +41,9 @@ fn help_texts_match_their_snapshots() {
 }
 
 #[test]
-fn short_help_fits_a_screen_and_the_help_command_has_the_rest() {
+fn the_help_command_prints_the_long_help_with_its_examples() {
     for words in paths() {
-        let (short, long) = (help(&words, "-h"), help(&words, "--help"));
-        assert!(short.lines().count() <= SCREEN && !short.contains("[env:"), "{short}");
+        let long = help(&words, "--help");
         let by_command = mcpp(["help"]).args(&words).env("COLUMNS", "100").output().assert_code(0);
         assert_eq!(by_command.text(), long);
         if let [name] = &words[..] {

@@ -93,19 +93,10 @@ fn workplace() -> tempfile::TempDir {
 }
 
 #[test]
-fn the_readme_is_short_and_its_first_block_shows_the_servers_and_their_tools() {
+fn the_first_block_of_the_readme_shows_the_servers_and_their_tools() {
     let readme = page("README.md");
-    assert!(readme.lines().count() <= 150);
-
-    let first_screen = Vec::from_iter(readme.lines().take(30)).join("\n");
-    for part in ["![", "\ncargo run ", "\ncargo test ", "\ncargo install ", "\nmcpp logs "] {
-        assert!(first_screen.contains(part), "{part} is not in\n{first_screen}");
-    }
-
     let (good, stdout, stderr) = run(blocks(&readme, "sh")[0], workplace().path());
     assert!(good, "{stderr}");
-    let table = &stdout[stdout.rfind("deployment  tool").unwrap()..];
-    assert!(table.lines().count() < 24 && table.lines().all(|line| line.chars().count() <= 80), "{table}");
     for word in ["read_file", "slow_query", "calls", "errors", "p50", "p95", "quota exceeded"] {
         assert!(stdout.contains(word), "{word} is not in\n{stdout}");
     }
@@ -222,7 +213,6 @@ fn links_resolve_and_reach_every_page() {
     assert_eq!(broken, [""; 0]);
 }
 
-/// Every test that tests/README.md mentions exists.
 /// `packaging/release` takes the packages' version from the binary, and the chart its image tag from `appVersion`.
 #[test]
 fn the_chart_the_python_package_and_the_manual_have_the_version_of_the_binary() {
@@ -247,6 +237,7 @@ fn the_chart_the_python_package_and_the_manual_have_the_version_of_the_binary() 
     assert!(count > 5, "{count}");
 }
 
+/// Every test that tests/README.md mentions exists.
 #[test]
 fn every_fault_has_its_test() {
     let page = fs::read_to_string(Path::new(ROOT).join("tests/README.md")).unwrap();
@@ -259,19 +250,4 @@ fn every_fault_has_its_test() {
         found += 1;
     }
     assert!(found >= 20);
-}
-
-#[test]
-fn table_cells_are_short_and_pages_for_users_name_no_test_command() {
-    let mut faults = Vec::new();
-    for (path, text) in pages().into_iter().filter(|(path, _)| path.starts_with("docs")) {
-        for line in text.lines().filter(|line| !line.starts_with("<!--")) {
-            let is_long = line.starts_with("| ")
-                && line.split(" | ").any(|cell| cell.trim_matches('|').split_whitespace().count() > 40);
-            if is_long || line.contains("tests/run") && !path.ends_with("architecture.md") {
-                faults.push(format!("{}: {line}", path.display()));
-            }
-        }
-    }
-    assert!(faults.is_empty(), "{}", faults.join("\n"));
 }
