@@ -1,8 +1,8 @@
 //! Runs the commands of the README and of every page in `docs/`, and checks their links.
 //!
 //! * An `sh` block has to succeed on any machine.
-//! * A `console` block needs a container engine, a server or data. Its commands run without those, so they may fail or
-//!   wait, but mcpp has to accept their flags and files. The tests of each feature have the real parts.
+//! * A `console` block needs a container engine, a server or data. Its commands run without those, so they may wait,
+//!   or fail for that reason alone. The tests of each feature have the real parts.
 //! * `tests/slow/test_guides.py` follows the guides.
 
 use std::fs;
@@ -134,15 +134,37 @@ fn every_sh_block_succeeds() {
     assert!(count >= 8);
 }
 
-/// Only mcpp runs, without a network or an engine, and records each exit code.
+/// Only mcpp runs, without a network or an engine, and records each exit code and the file with its messages.
 const ISOLATED: &str = r#"
 set +eu +o pipefail
 export SLACK_URL=https://a/b PAGERDUTY_KEY=k SMTP_PASSWORD=p HEARTBEAT_URL=https://a/c API_TOKEN=t TOKEN=t
 binary=$(command -v mcpp) unshare=$(command -v unshare) timeout=$(command -v timeout) tools=$PATH
-mcpp() { PATH=$tools "$unshare" --net "$timeout" --kill-after 30 2 "$binary" "$@"; echo "$? mcpp $*" >>codes; }
+mcpp() {
+    local messages=$HOME/.messages-$BASHPID-$((++commands))
+    PATH=$tools "$unshare" --net "$timeout" --kill-after 30 2 "$binary" "$@" 2>"$messages"
+    echo "$? $messages mcpp $*" >>codes
+}
 command_not_found_handle() { :; }
 PATH=/missing
 "#;
+
+/// The messages of a command that has accepted its arguments, and lacks an engine, a network or data.
+const LACKS: &[&str] = &[
+    "unix:///missing",
+    "cannot reach the container engine",
+    "no kubeconfig",
+    "Network is unreachable",
+    "failed to lookup address",
+    "mcpp: slack: ",
+    "no such file",
+    "no logs of Claude Desktop",
+    "no record has a time",
+    "no saved data",
+    "no pipeline `",
+    "monitor: not running",
+    // The examples' server is `node server.js`.
+    "node",
+];
 
 #[test]
 #[ignore = "needs root"]
@@ -155,17 +177,23 @@ fn mcpp_accepts_the_commands_of_every_console_block() {
                 .lines()
                 .filter_map(|line| if has_prompts { line.strip_prefix("$ ") } else { Some(line) });
             let (dir, script) = (workplace(), lines.collect::<Vec<_>>().join("\n"));
-            let script = script.replace("/var/lib/mcpp", "data");
-            let (_, _, stderr) = run(&format!("{ISOLATED}{script}\nwait"), dir.path());
+            let script = script.replace("/var/lib/mcpp", "data").replace("unix:///run/", "unix:///missing/");
+            run(&format!("{ISOLATED}{script}\nwait"), dir.path());
             for line in fs::read_to_string(dir.path().join("codes")).unwrap_or_default().lines() {
                 count += 1;
-                // 124 is `timeout`'s, for a command that waits.
-                let is_accepted = matches!(line.split(' ').next(), Some("0" | "1" | "124"));
-                // The dashboard looks for a terminal after it has read its flags.
-                let lacks_terminal = line.starts_with("2 mcpp dashboard")
-                    && stderr.lines().all(|line| line.contains("needs a terminal"));
-                if !is_accepted && !lacks_terminal {
-                    wrong.push(format!("{}: {line}\n{stderr}", path.display()));
+                let (code, rest) = line.split_once(' ').unwrap();
+                let (file, command) = rest.split_once(' ').unwrap();
+                let messages = fs::read_to_string(file).unwrap();
+                let is_accepted = match code {
+                    // 124 is `timeout`'s, for a command that waits.
+                    "0" | "124" => true,
+                    "1" => LACKS.iter().any(|text| messages.contains(text)),
+                    // The dashboard looks for a terminal after it has read its flags.
+                    "2" => command.starts_with("mcpp dashboard") && messages.contains("needs a terminal"),
+                    _ => false,
+                };
+                if !is_accepted {
+                    wrong.push(format!("{}: {command} exits with {code}\n{messages}", path.display()));
                 }
             }
         }
