@@ -21,16 +21,6 @@ impl DropReason {
     /// Every reason.
     pub const ALL: [DropReason; 4] =
         [DropReason::Filtered, DropReason::Sampled, DropReason::Throttled, DropReason::Duplicate];
-
-    /// Name in metrics.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            DropReason::Filtered => "filtered",
-            DropReason::Sampled => "sampled",
-            DropReason::Throttled => "throttled",
-            DropReason::Duplicate => "duplicate",
-        }
-    }
 }
 
 /// Event counts by outcome. Stages update them, and the lane sums them once per batch.

@@ -142,22 +142,6 @@ fn json_format() -> String {
     "json".to_owned()
 }
 
-impl FileSettings {
-    /// Default settings for a path.
-    pub fn new(path: impl Into<String>) -> FileSettings {
-        let rotate = Rotate::default();
-        FileSettings {
-            path: path.into(),
-            format: json_format(),
-            id: true,
-            sequence: false,
-            append: true,
-            mode: None,
-            rotate,
-        }
-    }
-}
-
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     let settings: FileSettings = given.read(diags)?;
     let line = LineFormat::parse(&settings.format, given, "", diags);

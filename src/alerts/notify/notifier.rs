@@ -161,12 +161,10 @@ impl Notifier {
         all.iter_mut().for_each(|failure| failure.is_lasting |= failure.since.elapsed() >= self.patience);
         all
     }
-
-    /// Waits up to five seconds for requests in flight. The next run sends the rest.
-    pub fn stop(self) {}
 }
 
 impl Drop for Notifier {
+    /// Waits up to five seconds for requests in flight. The next run sends the rest.
     fn drop(&mut self) {
         self.wakers.clear();
         let deadline = Instant::now() + STOP_TIMEOUT;

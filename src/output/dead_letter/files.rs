@@ -29,16 +29,8 @@ use super::current_path;
 pub struct StoredLetter<'a> {
     /// When it was written.
     pub time: String,
-    /// Name of the target sink.
-    pub sink: String,
     /// Why delivery failed.
     pub reason: String,
-    /// Response status.
-    pub status: Option<u16>,
-    /// Number of attempts.
-    pub attempts: Option<u32>,
-    /// Time of the first attempt.
-    pub first_seen: Option<String>,
     /// The event's JSON.
     #[serde(borrow)]
     pub event: Option<&'a RawValue>,

@@ -9,7 +9,7 @@ use crate::output::test_batch::TestBatch;
 use crate::output::test_batch::block_on;
 
 fn sink(dir: &Path, change: impl FnOnce(&mut FileSettings)) -> FileSink {
-    let mut settings = FileSettings::new("out/log.ndjson");
+    let mut settings = serde_json::from_str::<FileSettings>(r#"{ "path": "out/log.ndjson" }"#).unwrap();
     change(&mut settings);
     let line = match settings.format.as_str() {
         "json" => LineFormat::Json,

@@ -263,7 +263,8 @@ impl ExtractState {
     }
 
     /// Which signals the container's output reports: calls, errors, durations. The others are unknown, not zero.
-    pub fn coverage(&self, origin: &Origin) -> Signals<bool> {
+    #[cfg(test)]
+    pub(super) fn coverage(&self, origin: &Origin) -> Signals<bool> {
         self.find(origin).map_or(Signals::all(false), |at| self.containers[at].covers())
     }
 }
