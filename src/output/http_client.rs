@@ -25,7 +25,6 @@ pub mod aws;
 pub mod compression;
 pub mod endpoint;
 mod expiring;
-pub mod gzip;
 pub mod headers;
 mod oauth2;
 mod response;

@@ -1,6 +1,8 @@
 //! Request body compression.
 
-use super::{RequestBody, gzip};
+use libdeflater::{CompressionLvl, Compressor};
+
+use super::RequestBody;
 
 /// Compression of request bodies.
 #[derive(
@@ -40,13 +42,30 @@ impl Compression {
     /// Compresses a body.
     pub fn compress(self, body: impl Into<RequestBody>) -> Result<RequestBody, String> {
         let body = body.into();
-        match self {
-            Compression::None => Ok(body),
-            Compression::Gzip => Ok(body.with_bytes(gzip::compress).into()),
-            Compression::Zstd => match body.with_bytes(|bytes| zstd::bulk::compress(bytes, 1)) {
-                Ok(compressed) => Ok(compressed.into()),
-                Err(error) => Err(format!("cannot compress the body: {error}")),
-            },
+        if self == Compression::None {
+            return Ok(body);
         }
+        body.with_bytes(|bytes| self.compress_bytes(bytes))
     }
+
+    /// The same for a body that is in a borrowed buffer.
+    pub fn compress_bytes(self, bytes: &[u8]) -> Result<RequestBody, String> {
+        let compressed = match self {
+            Compression::None => Ok(bytes.to_vec()),
+            Compression::Gzip => gzip(bytes).map_err(|error| error.to_string()),
+            Compression::Zstd => zstd::bulk::compress(bytes, 1).map_err(|error| error.to_string()),
+        };
+        compressed.map(RequestBody::from).map_err(|error| format!("cannot compress the body: {error}"))
+    }
+}
+
+/// A whole body is in memory, which lets libdeflate compress it faster than a stream of `flate2`.
+fn gzip(bytes: &[u8]) -> Result<Vec<u8>, libdeflater::CompressionError> {
+    let mut compressor =
+        Compressor::new(CompressionLvl::new(1).expect("1 is the fastest level that compresses"));
+    let mut compressed = vec![0; compressor.gzip_compress_bound(bytes.len())];
+    let len = compressor.gzip_compress(bytes, &mut compressed)?;
+    compressed.truncate(len);
+    compressed.shrink_to_fit();
+    Ok(compressed)
 }

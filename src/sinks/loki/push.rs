@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use reqwest::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderValue};
 use reqwest::{Method, RequestBuilder, Url};
 
-use crate::output::http_client::{Compression, RequestBody, SHORT_RESPONSE_LIMIT, gzip};
+use crate::output::http_client::{Compression, RequestBody, SHORT_RESPONSE_LIMIT};
 use crate::output::line_format::LineFormat;
 use crate::output::network_sink::{Request, RequestError, SinkResponse};
 use crate::output::protobuf::write_varint;
@@ -51,7 +51,7 @@ impl Loki {
             PushEncoding::Protobuf if self.compression == Compression::Gzip => with_scratch(|buffer| {
                 buffer.resize(MAX_LITERAL_HEADER, 0);
                 entry::write_protobuf(request, &bodies, buffer);
-                Ok(gzip::compress(as_snappy_literal(buffer)).into())
+                self.compression.compress_bytes(as_snappy_literal(buffer))
             }),
             PushEncoding::Protobuf => with_scratch(|buffer| {
                 entry::write_protobuf(request, &bodies, buffer);
