@@ -2,7 +2,6 @@
 //! `cargo bench --bench stages -- parse`.
 #![allow(missing_docs, reason = "criterion's macros generate undocumented functions")]
 
-use aho_corasick::{AhoCorasick, AhoCorasickKind, MatchKind};
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
 use mcpp::stages::extract::prefilter::built_in_literals;
 use mcpp::stages::parse::LiteralFilter;
@@ -43,28 +42,19 @@ fn stage(c: &mut Criterion, name: &str, before: &str, stage: &str) {
     group.finish();
 }
 
-/// Searches a batch for the literals of `extract: tools` and for line ends, with our Teddy and with `aho-corasick`. The
-/// latter has less to do: it skips overlapping matches and escapes.
+/// Searches a batch for the literals of `extract: tools`.
 fn prefilter(c: &mut Criterion) {
     let log = docker_log(LINES);
     let piece = split_batches(&log)[0];
-    let literals = built_in_literals();
-    let teddy = LiteralFilter::new(&literals).expect("the built-in literals suit the prefilter");
-    let mut builder = AhoCorasick::builder();
-    builder.match_kind(MatchKind::LeftmostFirst).kind(Some(AhoCorasickKind::DFA));
-    let automaton = builder.build(&literals).expect("the built-in literals are few");
-    let (mut hits, mut line_ends) = (Vec::new(), Vec::new());
-    let mut group = c.benchmark_group("prefilter");
+    let filter = LiteralFilter::new(&built_in_literals()).expect("the built-in literals suit the prefilter");
+    let mut hits = Vec::new();
+    let mut group = c.benchmark_group("stages");
     group.throughput(Throughput::Bytes(piece.len() as u64));
-    group.bench_function("teddy", |b| {
+    group.bench_function("prefilter", |b| {
         b.iter(|| {
             hits.clear();
-            line_ends.clear();
-            teddy.search(piece, &mut hits, &mut line_ends);
+            filter.search(piece, &mut hits);
         });
-    });
-    group.bench_function("aho-corasick", |b| {
-        b.iter(|| (automaton.find_iter(piece).count(), memchr::memchr_iter(b'\n', piece).count()));
     });
     group.finish();
 }

@@ -1,4 +1,4 @@
-//! Offsets of prefilter matches and line ends in a source buffer.
+//! Offsets of prefilter matches in a source buffer.
 //!
 //! * The search runs before decoding. The decoder need not validate a line without a hit, because no stage reads it.
 //! * Such a line may therefore be marked as JSON-escaped although it is invalid. It reaches the output only as part of
@@ -10,37 +10,28 @@ pub struct PrefilterHits {
     /// Ascending buffer offsets.
     offsets: Vec<u32>,
     next: usize,
-    /// Line end offsets, a by-product of the search.
-    line_ends: Vec<u32>,
     searched: bool,
     /// Parsing is done, and every literal of `extract: tools` has a hit.
     covers_tools: bool,
 }
 
 impl PrefilterHits {
-    /// Runs `search`, which appends the match offsets and all line end offsets.
-    pub fn search(&mut self, search: impl FnOnce(&mut Vec<u32>, &mut Vec<u32>)) {
+    /// Runs `search`, which appends the match offsets.
+    pub fn search(&mut self, search: impl FnOnce(&mut Vec<u32>)) {
         self.clear();
         self.searched = true;
-        search(&mut self.offsets, &mut self.line_ends);
-    }
-
-    /// Line end offsets; empty unless the buffer was searched.
-    pub fn line_ends(&self) -> &[u32] {
-        &self.line_ends
+        search(&mut self.offsets);
     }
 
     /// Resets to the unsearched state.
     pub fn clear(&mut self) {
         self.offsets.clear();
-        self.line_ends.clear();
         (self.next, self.searched, self.covers_tools) = (0, false, false);
     }
 
     /// Ends the search's effect on parsing. If it `covers_tools`, `extract` needs to look only around the hits.
     pub fn finish(&mut self, covers_tools: bool) {
         (self.searched, self.covers_tools) = (false, covers_tools);
-        self.line_ends.clear();
     }
 
     /// The ascending offsets of the hits, if they include all literals of `extract: tools`.

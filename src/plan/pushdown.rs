@@ -6,8 +6,8 @@
 //!
 //! `mcpp check --explain` lists the literals and levels. A run uses them as follows:
 //!
-//! * The lane searches the whole buffer for the literals before decoding (`event/prefilter_hits.rs`), in the pass that
-//!   finds the line ends (`stages/parse/literal_filter.rs`).
+//! * The lane searches the whole buffer for the literals before decoding
+//!   (`stages/parse/literal_filter.rs`, `event/prefilter_hits.rs`).
 //! * A line without a match is only framed. `parse` drops it once the next line shows that it has no continuation
 //!   (`stages/parse/multiline.rs`).
 //! * Levels are not searched as literals, because they appear as words, abbreviations and numbers. Instead `parse`

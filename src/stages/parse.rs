@@ -544,7 +544,7 @@ impl Scan for Parse {
         if let Some(prefilter) = &self.prefilter
             && !batch.is_tapped
         {
-            batch.hits.search(|at, line_ends| prefilter.search(batch.text.buf(), at, line_ends));
+            batch.hits.search(|at| prefilter.search(batch.text.buf(), at));
         }
     }
 }

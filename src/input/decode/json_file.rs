@@ -71,17 +71,13 @@ impl Decoder for JsonFile {
         let buf = text.buf();
         let mut hits = std::mem::take(&mut batch.hits);
         batch.unicode_escapes = false;
-        let (mut at, mut line) = (first_record_start(batch, buf, seq), 0);
+        let mut at = first_record_start(batch, buf, seq);
         while at < buf.len() {
-            let end = match hits.is_searched() {
-                true => hits.line_ends().get(line).map(|end| *end as usize),
-                false => memchr(b'\n', &buf[at..]).map(|length| at + length),
-            };
-            let end = end.unwrap_or(buf.len());
+            let end = memchr(b'\n', &buf[at..]).map_or(buf.len(), |length| at + length);
             seq += 1;
             let wanted = !hits.is_searched() || hits.any_within(at, end);
             self.decode_line(state, batch, buf, at..end, seq, wanted);
-            (at, line) = (end + 1, line + 1);
+            at = end + 1;
         }
         batch.hits = hits;
         restore_text(batch, text);

@@ -4,14 +4,22 @@
 //!   guarantees that no occurrence is missed.
 //! * Uncertain cases take the normal path: ANSI codes may split a word, and JSON may escape a letter as `\u0065`.
 
-mod teddy;
+use std::collections::BTreeSet;
 
-use teddy::LiteralSearch;
+use aho_corasick::{AhoCorasick, Input, MatchKind};
+
+use crate::lexer::ansi::ESC;
+use crate::lexer::json::utf16_unit;
 
 /// A set of literals, at least one of which occurs in every wanted record.
 #[derive(Clone, Debug)]
 pub struct LiteralFilter {
-    search: LiteralSearch,
+    /// Finds the spellings of the literals, and the starts of escapes.
+    search: AhoCorasick,
+    /// The number of those spellings.
+    spellings: usize,
+    /// The characters whose `\u` escape may hide a literal.
+    escapable: BTreeSet<u32>,
     literals: Vec<String>,
 }
 
@@ -27,7 +35,6 @@ impl LiteralFilter {
             return None;
         }
         let literals: Vec<String> = literals.iter().map(|l| l.as_ref().to_owned()).collect();
-        let mut escapable = Box::new([false; 256]);
         for literal in &literals {
             let bytes = literal.as_bytes();
             // A leading quote still matches after the backslash that JSON adds.
@@ -36,16 +43,20 @@ impl LiteralFilter {
             {
                 return None;
             }
-            bytes.iter().for_each(|b| escapable[usize::from(*b)] = true);
         }
-        // ANSI codes may occur inside a word.
-        escapable[0x1b] = true;
+
         // Some encoders escape slashes, and encoding again doubles the backslash.
         let slashes = literals.iter().filter(|literal| literal.contains('/'));
         let slashes = slashes.flat_map(|literal| [r"\/", r"\\/"].map(|slash| literal.replace('/', slash)));
-        let variants: Vec<String> = literals.iter().cloned().chain(slashes).collect();
-        let variants: Vec<&[u8]> = variants.iter().map(String::as_bytes).collect();
-        Some(LiteralFilter { search: LiteralSearch::new(&variants, escapable), literals })
+        let mut texts: Vec<String> = literals.iter().cloned().chain(slashes).collect();
+        let spellings = texts.len();
+
+        // ANSI codes may occur inside a word. The search looks at a text's first four bytes, so these leave out the backslash.
+        let escapable = BTreeSet::from_iter(literals.concat().bytes().chain([ESC]).map(u32::from));
+        texts.extend(BTreeSet::from_iter(escapable.iter().map(|code| format!("u00{:x}", code >> 4))));
+
+        let search = AhoCorasick::builder().match_kind(MatchKind::LeftmostFirst).build(texts).ok()?;
+        Some(LiteralFilter { search, spellings, escapable, literals })
     }
 
     /// The literals, for `--explain`.
@@ -53,9 +64,28 @@ impl LiteralFilter {
         &self.literals
     }
 
-    /// Appends the offsets of possible matches to `hits` and of newlines to `line_ends`, both in ascending order.
-    pub fn search(&self, text: &[u8], hits: &mut Vec<u32>, line_ends: &mut Vec<u32>) {
-        self.search.find(text, hits, line_ends);
+    /// Appends the offsets of possible matches, which may overlap, in ascending order.
+    pub fn search(&self, text: &[u8], hits: &mut Vec<u32>) {
+        let mut input = Input::new(text);
+        while let Some(found) = self.search.find(input.clone()) {
+            let at = found.start();
+            if found.pattern().as_usize() < self.spellings || self.is_hiding_escape(text, at) {
+                hits.push(at as u32);
+            }
+            input.set_start(at + 1);
+        }
+
+        let of_literals = hits.len();
+        hits.extend(memchr::memchr_iter(ESC, text).map(|at| at as u32));
+        if hits.len() > of_literals {
+            hits.sort_unstable();
+        }
+    }
+
+    /// Whether the `u` at an offset is that of an escape which may hide a literal.
+    fn is_hiding_escape(&self, text: &[u8], at: usize) -> bool {
+        text[..at].ends_with(b"\\")
+            && utf16_unit(text, at - 1).is_some_and(|unit| self.escapable.contains(&unit))
     }
 }
 
@@ -66,7 +96,7 @@ mod tests {
 
     fn hit(prefilter: &LiteralFilter, text: &str) -> bool {
         let mut hits = Vec::new();
-        prefilter.search(text.as_bytes(), &mut hits, &mut Vec::new());
+        prefilter.search(text.as_bytes(), &mut hits);
         !hits.is_empty()
     }
 
@@ -106,7 +136,23 @@ mod tests {
         let guard = LiteralFilter::new(&["\"tool", "tool_"]).unwrap();
         let text = br#"{"log":"tool_call: x\n"}"#;
         let mut hits = PrefilterHits::default();
-        hits.search(|at, line_ends| guard.search(text, at, line_ends));
+        hits.search(|at| guard.search(text, at));
         assert!(hits.any_within(8, 22));
+    }
+
+    proptest::proptest! {
+        #![proptest_config(crate::lexer::seeded())]
+
+        #[test]
+        fn every_occurrence_is_a_hit(
+            literals in proptest::collection::vec("[a-d]{3,6}", 1..30),
+            text in "[a-e\n]{0,400}",
+        ) {
+            let mut hits = Vec::new();
+            LiteralFilter::new(&literals).unwrap().search(text.as_bytes(), &mut hits);
+
+            let is_there = |at: &u32| literals.iter().any(|literal| text[*at as usize..].starts_with(literal));
+            assert_eq!(hits, Vec::from_iter((0..text.len() as u32).filter(is_there)));
+        }
     }
 }

@@ -61,9 +61,8 @@ fn lines_without_a_prefilter_hit_are_not_validated() {
     for (searched, seen) in [(false, [true, true, true, true]), (true, [false, true, false, true])] {
         let mut batch = batch(Identity::Container, input.as_bytes(), 0);
         if searched {
-            batch.hits.search(|at, line_ends| {
+            batch.hits.search(|at| {
                 at.extend(memchr::memmem::find_iter(input.as_bytes(), "sought").map(|at| at as u32));
-                line_ends.extend(memchr::memchr_iter(b'\n', input.as_bytes()).map(|at| at as u32));
             });
         }
         JsonFile::new(1 << 20).decode(&mut ContainerLogState::default(), &mut batch, 0);
