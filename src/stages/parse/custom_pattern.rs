@@ -8,8 +8,8 @@ mod ambiguity;
 pub(super) mod columns;
 mod grok;
 mod grok_library;
-mod matcher;
-mod program;
+mod groups;
+mod placeholders;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
@@ -27,7 +27,8 @@ use crate::event::{
 };
 use crate::grammar::formats;
 use columns::CsvLayout;
-use matcher::{Exhausted, Groups, Matcher};
+use groups::Groups;
+use placeholders::Placeholders;
 
 /// The field that a capture group sets.
 #[derive(Clone, Debug, PartialEq)]
@@ -74,19 +75,34 @@ struct Alternative {
 #[derive(Clone, Debug)]
 enum GroupSearch {
     Regex(Regex),
-    Matcher(Matcher),
+    /// Grok needs look-around and atomic groups.
+    Grok(Box<fancy_regex::Regex>),
+    Placeholders(Placeholders),
     Csv(CsvLayout),
 }
 
 impl GroupSearch {
     fn find(&self, text: &[u8], groups: &mut Groups) -> Result<bool, Exhausted> {
         match self {
-            GroupSearch::Regex(regex) => Ok(groups.read(regex, text)),
-            GroupSearch::Matcher(matcher) => matcher.find(text, groups),
+            GroupSearch::Regex(regex) => {
+                let Some(found) = regex.captures(text) else { return Ok(false) };
+                groups.set(found.iter().map(|group| Some(group?.range())));
+                Ok(true)
+            }
+            GroupSearch::Grok(regex) => {
+                let Some(found) = regex.captures(text).map_err(|_| Exhausted)? else { return Ok(false) };
+                groups.set(found.iter().map(|group| Some(group?.range())));
+                Ok(true)
+            }
+            GroupSearch::Placeholders(pattern) => Ok(pattern.split(text, groups).is_some()),
             GroupSearch::Csv(layout) => Ok(layout.split(text, groups)),
         }
     }
 }
+
+/// A search has reached its limit on backtracking.
+#[derive(Debug, PartialEq, Eq)]
+struct Exhausted;
 
 /// A compiled rule.
 #[derive(Clone, Debug, Default)]
@@ -239,63 +255,43 @@ impl PatternRule {
 
     /// Compiles a pattern with placeholders: `<timestamp> <level> [<logger>] <message>`.
     pub fn from_pattern(text: &str) -> Result<PatternRule, PatternError> {
-        let mut regex = String::from("(?s-u)^");
-        let (mut groups, mut warnings) = (Vec::new(), Vec::new());
-        let (mut rest, mut at, mut open) = (text, 0, false);
-        while !rest.is_empty() {
-            if let Some(escaped) = rest.strip_prefix("<<") {
-                regex.push_str(if open { "?<" } else { "<" });
-                (rest, at, open) = (escaped, at + 2, false);
+        let mut pattern = Placeholders::default();
+        let mut groups = Vec::new();
+        let mut warnings = Vec::new();
+        let mut rest = text;
+        while let Some((literal, inner)) = rest.split_once('<') {
+            pattern.push_literal(literal);
+            if let Some(after) = inner.strip_prefix('<') {
+                pattern.push_literal("<");
+                rest = after;
                 continue;
             }
-            if let Some(inner) = rest.strip_prefix('<') {
-                let Some(close) = inner.find('>') else {
-                    return Err(PatternError {
-                        part: at..text.len(),
-                        message: "this placeholder is not closed".to_owned(),
-                        help: "write <name>, or << for a literal <".to_owned(),
-                    });
-                };
-                if open {
-                    return Err(PatternError {
-                        part: at..at + close + 2,
-                        message: "two placeholders are adjacent, so the end of the first is ambiguous"
-                            .to_owned(),
-                        help: "add the text that separates them in the log lines".to_owned(),
-                    });
-                }
-                let name = &inner[..close];
-                if name == "_" {
-                    regex.push_str(".+");
-                } else {
-                    let location = at + 1..at + 1 + name.len();
-                    let (name, ty) = parse_typed_name(name, at + 1)?;
-                    let target = target(&name, ty);
-                    warnings.extend(ambiguity::check_placeholder(&target, &inner[close + 1..], location));
-                    groups.push((groups.len() + 1, target));
-                    regex.push_str("(.+");
-                }
-                open = true;
-                (rest, at) = (&inner[close + 1..], at + close + 2);
-                let named = name != "_";
-                // Match up to the next literal or the end of the record.
-                if rest.is_empty() {
-                    regex.push_str(if named { ")$" } else { "$" });
-                } else {
-                    regex.push_str(if named { "?)" } else { "?" });
-                }
-                continue;
+
+            let at = text.len() - inner.len();
+            let Some((name, after)) = inner.split_once('>') else {
+                return Err(PatternError {
+                    part: at - 1..text.len(),
+                    message: "this placeholder is not closed".to_owned(),
+                    help: "write <name>, or << for a literal <".to_owned(),
+                });
+            };
+            let Some(group) = pattern.push_placeholder() else {
+                return Err(PatternError {
+                    part: at - 1..at + name.len() + 1,
+                    message: "two placeholders are adjacent, so the end of the first is ambiguous".to_owned(),
+                    help: "add the text that separates them in the log lines".to_owned(),
+                });
+            };
+            if name != "_" {
+                let (field, ty) = parse_typed_name(name, at)?;
+                let target = target(&field, ty);
+                warnings.extend(ambiguity::check_placeholder(&target, after, at..at + name.len()));
+                groups.push((group, target));
             }
-            let literal = rest.find('<').unwrap_or(rest.len());
-            for piece in rest[..literal].split_inclusive(' ') {
-                match piece.strip_suffix(' ') {
-                    // Columns are padded.
-                    Some(word) => regex.push_str(&format!("{} +", regex::escape(word))),
-                    None => regex.push_str(&regex::escape(piece)),
-                }
-            }
-            (rest, at, open) = (&rest[literal..], at + literal, false);
+            rest = after;
         }
+        pattern.push_literal(rest);
+
         if groups.is_empty() {
             return Err(PatternError {
                 part: 0..text.len(),
@@ -303,12 +299,7 @@ impl PatternRule {
                 help: "write <timestamp> <level> <message>".to_owned(),
             });
         }
-        let matcher = Matcher::new(&regex).map_err(|message| PatternError {
-            part: 0..text.len(),
-            message,
-            help: "write a shorter pattern".to_owned(),
-        })?;
-        let alternatives = vec![Alternative { search: GroupSearch::Matcher(matcher), groups }];
+        let alternatives = vec![Alternative { search: GroupSearch::Placeholders(pattern), groups }];
         Ok(PatternRule { alternatives, warnings, ..PatternRule::default() })
     }
 

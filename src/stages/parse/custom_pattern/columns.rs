@@ -5,7 +5,7 @@
 
 use std::cell::RefCell;
 
-use super::matcher::Groups;
+use super::groups::Groups;
 use super::{Alternative, GroupSearch, GroupTarget, PatternError, PatternRule, parse_typed_name, target};
 use crate::config::{Diags, Settings};
 use crate::event::FieldType;

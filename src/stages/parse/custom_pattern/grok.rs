@@ -1,18 +1,24 @@
-//! Translates a grok pattern, whose regular expressions have Ruby's syntax, for the [matcher](super::matcher).
+//! Translates a grok pattern, whose regular expressions have Ruby's syntax, for `fancy-regex`.
 //!
 //! As in Logstash, a pattern may match anywhere, `^` and `$` match at each line, and `.` also matches a line end.
 
 use std::collections::BTreeMap;
 
+use fancy_regex::{BytesMode, RegexBuilder};
+
 use super::grok_library::Edition;
-use super::matcher::Matcher;
-use super::program::Subpattern;
 use super::{Alternative, GroupSearch, GroupTarget, PatternError, TYPES, parse_type_or_unit, target};
 use crate::config::suggest;
 
 /// Limits of an expansion, which can double with each definition.
 const MAX_BYTES: usize = 256 << 10;
 const MAX_DEPTH: usize = 32;
+
+/// The standard patterns for firewalls exceed the default size of an automaton.
+const MAX_AUTOMATON_BYTES: usize = 64 << 20;
+
+/// The starts of atomic groups and look-around.
+const SPECIAL_GROUPS: [&str; 5] = ["(?>", "(?=", "(?!", "(?<=", "(?<!"];
 
 /// In Ruby, these reach beyond ASCII.
 const POSIX_CLASSES: [(&str, &str); 7] = [
@@ -25,13 +31,12 @@ const POSIX_CLASSES: [(&str, &str); 7] = [
     ("[:print:]", r"[^\p{Cc}]"),
 ];
 
-/// A pattern's text so far, in the regex crate's syntax.
+/// A pattern's text so far, in the syntax of `fancy-regex`.
 struct Expansion<'a> {
     definitions: &'a BTreeMap<String, String>,
     edition: Edition,
     regex: String,
     targets: Vec<(usize, GroupTarget)>,
-    group_count: usize,
     /// The definitions that are being expanded.
     path: Vec<&'a str>,
     /// The number of open brackets.
@@ -70,6 +75,14 @@ fn error(text: &str, message: impl Into<String>, help: &str) -> PatternError {
     PatternError { part: 0..text.len(), message: message.into(), help: help.to_owned() }
 }
 
+/// An error's text without its position, which is one in the expansion.
+fn describe(error: &fancy_regex::Error) -> String {
+    match error {
+        fancy_regex::Error::ParseError(_, cause) => cause.to_string(),
+        other => other.to_string(),
+    }
+}
+
 impl<'a> Expansion<'a> {
     fn new(
         pattern: &'a str,
@@ -81,7 +94,6 @@ impl<'a> Expansion<'a> {
             edition,
             regex: "(?sm)".to_owned(),
             targets: Vec::new(),
-            group_count: 0,
             path: Vec::new(),
             class_depth: 0,
         };
@@ -90,9 +102,20 @@ impl<'a> Expansion<'a> {
     }
 
     fn compile(self, pattern: &str) -> Result<Alternative, PatternError> {
-        let help = "write a backslash before a literal bracket or sign; back references are not supported";
-        let matcher = Matcher::new(&self.regex).map_err(|message| error(pattern, message, help))?;
-        Ok(Alternative { search: GroupSearch::Matcher(matcher), groups: self.targets })
+        let regex = RegexBuilder::new(&self.regex)
+            .oniguruma_mode(true)
+            .bytes_mode(BytesMode::UnicodeBytes)
+            .delegate_size_limit(MAX_AUTOMATON_BYTES)
+            // A search without look-around rules out most records first, which spares them the backtracking.
+            .seek(true)
+            .build()
+            .map_err(|cause| {
+                error(pattern, describe(&cause), "write a backslash before a literal bracket or sign")
+            })?;
+        if regex.captures_len() != self.targets.len() + 1 {
+            return Err(error(pattern, "a group has an unknown form", "write (?<name>…)"));
+        }
+        Ok(Alternative { search: GroupSearch::Grok(Box::new(regex)), groups: self.targets })
     }
 
     fn add(&mut self, pattern: &'a str) -> Result<(), PatternError> {
@@ -131,15 +154,6 @@ impl<'a> Expansion<'a> {
             "-" if in_class && self.cannot_start_range() => (r"\-", 1),
             _ if in_class => (first, first.len()),
             "(" => return self.add_group(text),
-            "*" | "+" | "?" if text[1..].starts_with('+') => {
-                return Err(error(
-                    &text[..2],
-                    "possessive repetition is not supported",
-                    "write (?>a+) for a++",
-                ));
-            }
-            "{" if !is_count(text) => (r"\{", 1),
-            "{" if text.starts_with("{,") => ("{0", 1),
             _ => (first, first.len()),
         };
         self.regex.push_str(translated);
@@ -159,22 +173,18 @@ impl<'a> Expansion<'a> {
             _ => &text[..text.ceil_char_boundary(2)],
         };
         match &escape[1..] {
-            "h" => self.regex.push_str("[0-9A-Fa-f]"),
-            "H" => self.regex.push_str("[^0-9A-Fa-f]"),
-            "e" => self.regex.push_str(r"\x1b"),
-            "Z" => self.add(r"(?=\n?\z)")?,
-            sign if matches!(sign, "<" | ">") || !sign.is_ascii() => self.regex.push_str(sign),
+            // Only the groups of fields have numbers here.
+            "1" | "2" | "3" | "4" | "5" | "6" | "7" | "8" | "9" | "k" | "g" => {
+                return Err(error(escape, "back references are not supported", "repeat the group's pattern"));
+            }
             _ => self.regex.push_str(escape),
         }
         Ok(escape.len())
     }
 
     fn add_group(&mut self, text: &str) -> Result<usize, PatternError> {
-        if let Some((kind, opening)) =
-            Subpattern::ALL.into_iter().find(|(_, opening)| text.starts_with(opening))
-        {
-            self.group_count += 1;
-            self.regex.push_str(&format!("(?<{}>", kind.group_name(self.group_count)));
+        if let Some(opening) = SPECIAL_GROUPS.into_iter().find(|opening| text.starts_with(opening)) {
+            self.regex.push_str(opening);
             return Ok(opening.len());
         }
         if let Some((field, rest)) =
@@ -263,24 +273,16 @@ impl<'a> Expansion<'a> {
         let reader = parse_type_or_unit(usual).ok_or_else(|| {
             error(written, format!("unknown type '{ty}'"), &format!("write one of {TYPES}"))
         })?;
-        self.group_count += 1;
-        self.targets
-            .push((self.group_count, target(if name == "@timestamp" { "timestamp" } else { &name }, reader)));
+        let group = self.targets.len() + 1;
+        self.targets.push((group, target(if name == "@timestamp" { "timestamp" } else { &name }, reader)));
         self.regex.push('(');
         Ok(())
     }
 }
 
-/// Whether a text starts with a count such as `{2}` or `{1,3}`. Ruby takes any other brace literally.
-fn is_count(text: &str) -> bool {
-    let Some((inside, _)) = text[1..].split_once('}') else { return false };
-    let digits = inside.replacen(',', "", 1);
-    !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit())
-}
-
 #[cfg(test)]
 mod tests {
-    use super::super::matcher::{Exhausted, Groups};
+    use super::super::{Exhausted, Groups};
     use super::*;
 
     /// The text of the first field.
@@ -319,6 +321,8 @@ mod tests {
             ("^b%{GREEDYDATA:a}", "a\nbc\nd", Some("c\nd")),
             ("(?-m)b(?<a>.*)", "bc\nd", Some("c")),
             ("(?<a>(a*)*b)", "aab", Some("aab")),
+            ("(?<a>a++a)", "aaa", None),
+            (r"(?<a>[\h]+\e\é\H)", "x1f\x1béx", Some("1f\x1béx")),
         ] {
             assert_eq!(find(pattern, text), Ok(expected), "{pattern}");
         }
@@ -334,9 +338,10 @@ mod tests {
     }
 
     #[test]
-    fn wildcards_in_a_row_stay_within_the_budget() {
+    fn wildcards_in_a_row_match_a_long_record() {
         let text = format!("a b c took 5ms{}", " and more".repeat(10_000));
-        assert_eq!(find("%{GREEDYDATA:a} %{DATA} %{GREEDYDATA} took %{NUMBER}ms", &text), Ok(Some("a")));
+        assert_eq!(find("%{GREEDYDATA:a} %{DATA} %{GREEDYDATA} took %{INT}ms", &text), Ok(Some("a")));
+        assert_eq!(find("%{DATA:a} %{DATA} %{GREEDYDATA} took %{NUMBER}ms", &text), Ok(Some("a")));
     }
 
     #[test]
@@ -347,7 +352,8 @@ mod tests {
             ("a %{LOOP}", 2..9, "itself"),
             ("%{INT:a:big}", 0..12, "unknown type"),
             ("[%{INT:a}]", 1..9, "character class"),
-            (r"(a)\1", 0..5, "backreferences"),
+            ("(?'a'b)", 0..7, "unknown form"),
+            (r"(a)\1", 3..5, "back references"),
         ] {
             let error = compile(pattern, &definitions).unwrap_err();
             assert!(error.part == part && error.message.contains(word), "{error:?}");
