@@ -28,7 +28,7 @@ sinks:
       url: ${CLICKHOUSE:-http://localhost:8123}/?query=INSERT+INTO+mcp_logs+FORMAT+JSONEachRow&date_time_input_format=best_effort&input_format_skip_unknown_fields=0&wait_end_of_query=1
       auth: { user: "${CLICKHOUSE_USER:-default}", password: "${CLICKHOUSE_PASSWORD:-}" }
       format: ndjson
-      compression: gzip
+      compression: zstd
       body:
         time: "{timestamp}"
         id: "{id}"

@@ -19,7 +19,7 @@ sinks:
     http:
       url: ${VICTORIALOGS:-http://localhost:9428}/insert/jsonline?_msg_field=message&_time_field=timestamp&_stream_fields=deployment,host
       # headers: { AccountID: "12", ProjectID: "34" }
-      compression: gzip
+      compression: zstd               # since VictoriaLogs 1.17; before that, write gzip
       discards: { older_than: 7d, newer_than: 2d, larger_than: 256KiB }
     delivery: { linger: 1s }
 

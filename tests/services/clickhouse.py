@@ -4,12 +4,13 @@ It prints its address, and then each result as JSON. As in ClickHouse's server, 
 parameters are settings.
 """
 
-import gzip
 import importlib
 import sys
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from urllib.parse import parse_qsl, urlsplit
 
+# chDB depends on it.
+ARROW = importlib.import_module("pyarrow")
 SESSION = importlib.import_module("chdb.session").Session(sys.argv[1])
 
 
@@ -22,8 +23,7 @@ class Handler(BaseHTTPRequestHandler):
             SESSION.query(f"SET {name} = '{value}'")
 
         body = self.rfile.read(int(self.headers["Content-Length"]))
-        if self.headers["Content-Encoding"] == "gzip":
-            body = gzip.decompress(body)
+        body = ARROW.input_stream(ARROW.py_buffer(body), compression=self.headers["Content-Encoding"]).read()
         print(SESSION.query(f"{query}\n{body.decode()}", "JSONEachRow"), end="", flush=True)
 
         self.send_response(200)
