@@ -105,6 +105,13 @@ impl OpenFile {
         Ok(())
     }
 
+    /// Leaves an incomplete line in the file until more than `len` bytes follow the position, or the zeros at `unwritten`
+    /// may have been overwritten.
+    pub(super) fn hold_line(&mut self, len: u64, unwritten: Option<u64>) {
+        self.partial_len = usize::try_from(len).unwrap_or(usize::MAX);
+        self.unwritten = unwritten;
+    }
+
     /// Skips the rest of a truncated line. Returns `false` if its end is not written yet.
     pub(super) fn skip_rest(&mut self) -> io::Result<bool> {
         let mut scratch = Vec::new();

@@ -51,6 +51,7 @@ mod export_parts;
 mod needed_parts;
 mod overwritten_log;
 mod passed_files;
+mod read_end;
 mod skip_backlog;
 mod successor_chain;
 mod unread_rest;
@@ -58,6 +59,7 @@ mod unread_rest;
 pub(super) use export_parts::read_parts;
 use needed_parts::NeededParts;
 use passed_files::PassedFiles;
+use read_end::{ReadEnd, ReadFacts};
 
 /// How long a partition outlives its file. Some programs create the new file only when they next log.
 const MISSING_TIMEOUT: Duration = Duration::from_secs(60);
@@ -253,6 +255,21 @@ struct OpenPartition {
     permit: NextPermit,
     /// Data was read since the last EOF.
     read_since_eof: bool,
+}
+
+impl OpenPartition {
+    /// The permit for a read of `bytes`. If there is none, records the wish for [`Tail::reserve`].
+    fn take_permit(&mut self, bytes: usize) -> Option<BufferPermit> {
+        let free_window = self.sender.free_window();
+        let permit = match std::mem::replace(&mut self.permit, NextPermit::None) {
+            NextPermit::Reserved(permit) => Some(*permit),
+            NextPermit::None | NextPermit::Wanted { .. } => self.sender.try_acquire(bytes),
+        };
+        if permit.is_none() {
+            self.permit = NextPermit::Wanted { bytes, free_window };
+        }
+        permit
+    }
 }
 
 /// The buffer permit for a partition's next read.
@@ -517,6 +534,7 @@ impl Tail {
         }
     }
 
+    /// Reads one batch of the open file, if it has anything new.
     fn read(&mut self, cx: &TailContext<'_>) -> io::Result<ReadStep> {
         // Boundaries queued later may refer to data that this read does not see.
         self.pending_boundaries = self.target.runs().map_or(0, |runs| runs.count());
@@ -528,6 +546,7 @@ impl Tail {
         if self.waits_for_copy(cx)? {
             return Ok(ReadStep::Idle);
         }
+
         let Some(open) = self.state.open_mut() else { return Ok(ReadStep::Progress) };
         let mut available = open.file.available(open.position.offset)?;
         if let Some(until) = open.position.until {
@@ -537,17 +556,31 @@ impl Tail {
         if has_grown && !open.file.needs_decoding() {
             cx.sender.last_read().growth.add(1);
         }
-        let is_new = has_grown || open.may_be_written()?;
-        let ends_last_line = open.is_final || cx.sender.last_read().is_final();
-        if !(is_new || ends_last_line && available > 0) {
+
+        let has_new_text = has_grown || open.may_be_written()?;
+        let is_last_chance = open.is_final || cx.sender.last_read().is_final();
+        let owes_last_line = is_last_chance && available > 0;
+        if !has_new_text && !owes_last_line {
             return self.handle_eof(cx);
         }
-        if self.partition.open().is_none() && !open.has_line(cx.once || ends_last_line)? {
-            open.partial_len = usize::try_from(available).unwrap_or(usize::MAX);
-            open.unwritten = Some(open.position.offset)
-                .filter(|_| open.file.head(SNIFF_BYTES).is_ok_and(|h| h.ends_with(&[0])));
+
+        // The first line reveals the framing, without which the partition cannot open.
+        if self.partition.open().is_none() && !open.has_line(cx.once || is_last_chance)? {
+            let ends_in_zeros = open.file.head(SNIFF_BYTES).is_ok_and(|head| head.ends_with(&[0]));
+            open.hold_line(available, ends_in_zeros.then_some(open.position.offset));
             return self.handle_eof(cx);
         }
+        self.read_batch(available, is_last_chance, cx)
+    }
+
+    /// Reads up to `available` bytes, and acts on the [`ReadEnd`].
+    fn read_batch(
+        &mut self,
+        available: u64,
+        is_last_chance: bool,
+        cx: &TailContext<'_>,
+    ) -> io::Result<ReadStep> {
+        let Some(open) = self.state.open_mut() else { return Ok(ReadStep::Progress) };
         let known_size = open.position.size;
         if !open.file.needs_decoding() {
             open.position.size = open.position.offset + available;
@@ -557,78 +590,96 @@ impl Tail {
         let (Some(partition), Some(open)) = (self.partition.open_mut(), self.state.open_mut()) else {
             return Ok(ReadStep::Idle);
         };
-        let want = partition
-            .sender
-            .batch_size()
-            .min(usize::try_from(needed).unwrap_or(usize::MAX))
-            .max(open.min_read);
-        let want = want.min(usize::try_from(available).unwrap_or(usize::MAX));
-        let free_window = partition.sender.free_window();
-        let permit = match std::mem::replace(&mut partition.permit, NextPermit::None) {
-            NextPermit::Reserved(permit) => Some(*permit),
-            NextPermit::None | NextPermit::Wanted { .. } => partition.sender.try_acquire(want),
-        };
-        let Some(mut permit) = permit else {
-            partition.permit = NextPermit::Wanted { bytes: want, free_window };
-            return Ok(ReadStep::Blocked);
-        };
+
+        let batch_size = partition.sender.batch_size().min(usize::try_from(needed).unwrap_or(usize::MAX));
+        let wanted = batch_size.max(open.min_read).min(usize::try_from(available).unwrap_or(usize::MAX));
+        let Some(mut permit) = partition.take_permit(wanted) else { return Ok(ReadStep::Blocked) };
         open.complete_lead()?;
-        let (offset, bytes) = (open.position.offset, &mut permit.buffer);
-        let got = open.file.read_at(offset, want, bytes)?;
+        let offset = open.position.offset;
+        let got = open.file.read_at(offset, wanted, &mut permit.buffer)?;
+        let bytes = permit.buffer.as_slice();
+
         // Check after reading: the data is valid only if the file has not been rewritten by then.
         if !open.is_intact(cx.clock.unix_now())? {
             // The new size belongs to the new content and must not count towards a gap.
             open.position.size = known_size;
             return Ok(self.handle_truncation(cx));
         }
+
         let zeros = unwritten_zeros::leading(bytes);
-        if zeros > 0 && (zeros == got || unwritten_zeros::is_unwritten(offset, zeros)) {
+        let starts_in_hole = zeros > 0 && (zeros == got || unwritten_zeros::is_unwritten(offset, zeros));
+        if starts_in_hole {
             return if open.skip_zeros(zeros, bytes)? { Ok(ReadStep::Progress) } else { self.handle_eof(cx) };
         }
-        let text = unwritten_zeros::first_long_run(bytes).unwrap_or(got);
-        if text < got && !open.file.needs_decoding() {
-            open.position.size = offset + text as u64;
+
+        let text_len = unwritten_zeros::first_long_run(bytes).unwrap_or(got);
+        let text = &bytes[..text_len];
+        let text_end = offset + text_len as u64;
+        if text_len < got && !open.file.needs_decoding() {
+            open.position.size = text_end;
         }
-        let line_end = memrchr(b'\n', &bytes[..text]).map(|at| at + 1);
-        let used = match line_end {
-            Some(used) => used,
-            // The line exceeds the limit: emit its start and skip the rest.
-            None if text > cx.max_len => {
+
+        let lines_len = memrchr(b'\n', text).map(|at| at + 1);
+        let read = ReadFacts {
+            available,
+            wanted,
+            got,
+            text_len,
+            lines_len,
+            max_line_len: cx.max_len,
+            is_last_chance,
+        };
+        let unwritten = bytes.ends_with(&[0]).then_some(text_end);
+        let delivered_len = match ReadEnd::classify(read) {
+            ReadEnd::WholeLines(len) => len,
+            ReadEnd::LongLine => {
                 open.position.skipping = true;
+                // The extra byte makes the decoder mark the line as truncated.
                 cx.max_len + 1
             }
-            None if text < got || got < want || available == got as u64 => {
-                // If text follows the zeros, this line will never be completed.
-                let is_whole = ends_last_line || text < got && open.has_text_after(offset + text as u64)?;
-                if !is_whole || got == 0 {
-                    open.unwritten = Some(offset + text as u64).filter(|_| bytes.ends_with(&[0]));
-                    let partial_len = if text < got { available } else { got as u64 };
-                    open.partial_len = usize::try_from(partial_len).unwrap_or(usize::MAX);
+            ReadEnd::LastLine => unwritten_zeros::without_trailing(text),
+            ReadEnd::Zeros => {
+                if !open.has_text_after(text_end)? {
+                    open.hold_line(available, unwritten);
                     return self.handle_eof(cx);
                 }
-                unwritten_zeros::without_trailing(&bytes[..text])
+                unwritten_zeros::without_trailing(text)
             }
-            None => {
-                open.min_read = want.saturating_mul(4).min(cx.max_len + 1).max(want + 1);
+            ReadEnd::EndOfFile => {
+                open.hold_line(got as u64, unwritten);
+                return self.handle_eof(cx);
+            }
+            ReadEnd::FullBuffer => {
+                open.min_read = wanted.saturating_mul(4).min(cx.max_len + 1).max(wanted + 1);
                 return Ok(ReadStep::Progress);
             }
         };
-        let format = open.position.format;
-        let (used, ends) = self.split_at_run_end(format, &permit.buffer[..used], cx);
-        let Some(open) = self.state.open_mut() else { return Ok(ReadStep::Progress) };
-        open.file.release(offset + used as u64);
-        permit.buffer.truncate(used);
-        open.position.offset += used as u64;
-        if used > 0 {
+        Ok(self.deliver(permit, delivered_len, cx))
+    }
+
+    /// Sends the first `len` bytes of a read, or those of them that belong to the container's current run, and moves the
+    /// position behind them.
+    fn deliver(&mut self, mut permit: BufferPermit, len: usize, cx: &TailContext<'_>) -> ReadStep {
+        let Some(open) = self.state.open() else { return ReadStep::Progress };
+        let FilePosition { offset, format, .. } = open.position;
+        let (len, ends_run) = self.split_at_run_end(format, &permit.buffer[..len], cx);
+        permit.buffer.truncate(len);
+
+        let Some(open) = self.state.open_mut() else { return ReadStep::Progress };
+        open.position.offset += len as u64;
+        open.file.release(open.position.offset);
+        if len > 0 {
             open.position.before = Fingerprint::from_tail(&permit.buffer);
         }
-        (open.partial_len, open.min_read) = (0, 0);
+        open.partial_len = 0;
+        open.min_read = 0;
+
         let step = self.send(permit, offset, cx);
         self.note_successor(cx);
-        if ends {
+        if ends_run {
             self.send_run_end(false, cx);
         }
-        Ok(step)
+        step
     }
 
     fn send(&mut self, permit: BufferPermit, offset: u64, cx: &TailContext<'_>) -> ReadStep {
