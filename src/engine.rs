@@ -8,7 +8,6 @@ mod aggregate_queue;
 mod aggregate_state;
 mod checkpointer;
 pub mod dlq_replay;
-mod dry_run;
 pub mod exit_code;
 mod external_commits;
 pub mod input_watch;
@@ -16,6 +15,7 @@ mod lane;
 mod lane_totals;
 mod leftovers;
 mod open_sinks;
+mod options;
 mod partition_observer;
 mod partition_state;
 mod replay_filter;
@@ -40,20 +40,20 @@ use std::time::{Duration, Instant};
 use crate::checkpoint::data_dir::DataDirError;
 use crate::checkpoint::snapshot::SavedPartition;
 use crate::checkpoint::{AckTracker, FlushRecord};
-use crate::event::{BatchCounts, Nanos, PartitionId};
-use crate::input::backlog_limit::BacklogLimit;
+use crate::event::{BatchCounts, PartitionId};
 use crate::output::SendError;
 use crate::output::dead_letter::{DeadLetter, DeadLetters};
 use crate::output::delivery::LastRetries;
 use crate::output::delivery::spool::SpoolError;
 use crate::plan::{Branch, PlannedStage};
 use crate::stages::watch::StepWatch;
+use crate::telemetry::BranchCounters;
 use crate::telemetry::account::Account;
 use crate::telemetry::error_chain;
 use crate::telemetry::health::SinkHealth;
-use crate::telemetry::{BranchCounters, Progress};
 
 pub use leftovers::{Leftover, ReloadLeftovers};
+pub use options::{EngineOptions, Extent, Forwarding, Purpose, Reading, SinkErrors};
 pub use run::run;
 pub use single_record::RecordFilter;
 pub use state_dir::{claim_pipeline_dirs, has_checkpoint};
@@ -74,41 +74,6 @@ const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum number of distinct sync errors in the outcome.
 const MAX_ERRORS: usize = 100;
-
-/// Options for a run.
-#[derive(Clone, Debug, Default)]
-pub struct EngineOptions {
-    /// Stop at the end of the existing input.
-    pub once: bool,
-    /// The pipeline's directory ([`pipeline_dir`]) for positions, spools and dead letters. Without it nothing is saved,
-    /// and dead letters go to stderr.
-    pub data_dir: Option<PathBuf>,
-    /// Print the output to stdout; send and save nothing.
-    pub dry_run: bool,
-    /// End the run on a sink error instead of retrying. For interactive commands.
-    pub fail_fast: bool,
-    /// A user follows the output, so flush possibly incomplete records sooner.
-    pub live: bool,
-    /// The part of the existing input that the sinks need; `None` for all of it.
-    pub backlog_limit: Option<Arc<BacklogLimit>>,
-    /// Read a large export in parts, on all lanes. The sinks must not depend on the order of events. Applies only to a
-    /// run with `once` and without a data directory.
-    pub splits_exports: bool,
-    /// No sink stores events. A file's records then keep their offsets as positions, which also orders them.
-    pub is_view: bool,
-    /// Unwrap the exports of log services, and bundles. Only for a run without a data directory.
-    pub exports: Option<crate::input::ExportOptions>,
-    /// Notices input that was not understood.
-    pub input_watch: Option<Arc<input_watch::InputWatch>>,
-    /// Replaces the wall clock of aggregators, which then emit only at the end of the input. For reproducible output.
-    pub end_time: Option<Nanos>,
-    /// The points that `mcpp tap` can watch if there is a data directory.
-    pub tap: Arc<tap::Tap>,
-    /// Set before the request to stop if the process ends, so that the run reads and delivers the rest of its input.
-    pub stop_signal: Arc<OnceLock<StopSignal>>,
-    /// Live counters of the run, for display.
-    pub progress: Arc<Progress>,
-}
 
 /// How a run ended.
 #[derive(Debug, Default)]
@@ -212,7 +177,7 @@ pub enum StartError {
 /// State shared by lanes, sinks and the checkpointer.
 struct EngineState {
     started: Instant,
-    input_watch: Option<Arc<input_watch::InputWatch>>,
+    options: EngineOptions,
     step_watch: StepWatch,
     tap: Arc<tap::Tap>,
     /// The run reads an aggregator's queue instead of the pipeline's sources.
@@ -221,12 +186,20 @@ struct EngineState {
     branches: Vec<Branch>,
     sinks: Vec<SinkHandle>,
     counters: Vec<Arc<BranchCounters>>,
-    progress: Arc<Progress>,
     checkpointer: Option<Checkpointer>,
     aggregates: AggregateStore,
     saves_positions: bool,
     external_commits: ExternalCommits,
     dead_letters: DeadLetters,
+    health: Vec<Arc<SinkHealth>>,
+    remains: Remains,
+    stopping: Stopping,
+    save_failure: SaveFailure,
+}
+
+/// The events that a run has not delivered, for its outcome.
+#[derive(Default)]
+struct Remains {
     dead_letter_count: AtomicU64,
     /// Poison records, with their branch index, whose dead letters are not written yet.
     poison_records: Mutex<VecDeque<(usize, Vec<u8>)>>,
@@ -234,17 +207,27 @@ struct EngineState {
     spooled: Mutex<Vec<Leftover>>,
     /// The events in the spools of renamed or removed sinks.
     orphaned_spools: Vec<Leftover>,
-    health: Vec<Arc<SinkHealth>>,
-    fail_fast: bool,
-    once: bool,
-    giving_up: GivingUp,
-    /// Shutdown was requested.
-    stopping: AtomicBool,
-    last_retries: OnceLock<LastRetries>,
-    arrivals: Arrivals,
-    save_failure: SaveFailure,
     /// Failed syncs of acked events.
     sync_errors: Mutex<Vec<String>>,
+}
+
+/// How far a stop has come.
+struct Stopping {
+    is_requested: AtomicBool,
+    arrivals: Arrivals,
+    last_retries: OnceLock<LastRetries>,
+    giving_up: GivingUp,
+}
+
+impl Stopping {
+    fn new(gives_up_at_once: bool) -> Stopping {
+        Stopping {
+            is_requested: AtomicBool::new(false),
+            arrivals: Arrivals::default(),
+            last_retries: OnceLock::new(),
+            giving_up: GivingUp::new(gives_up_at_once),
+        }
+    }
 }
 
 impl EngineState {
@@ -262,7 +245,7 @@ impl EngineState {
     }
 
     fn record_counts(&self, counts: &BatchCounts, bytes: u64) {
-        let progress = &self.progress;
+        let progress = &self.options.progress;
         progress.bytes.add(bytes);
         progress.records.add(counts.read);
         progress.unparsed.add(counts.unparsed);
@@ -317,14 +300,14 @@ impl EngineState {
     /// Writes a dead letter. The event may be acked only afterwards.
     fn write_dead_letter(&self, letter: &DeadLetter<'_>) -> std::io::Result<()> {
         self.dead_letters.write_letter(letter)?;
-        self.dead_letter_count.fetch_add(1, Ordering::Relaxed);
+        self.remains.dead_letter_count.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
 
     /// Writes the dead letters of poison records. Lanes do not retry: on a write error the records stay queued and
     /// block checkpoints until they are written.
     fn write_poison_records(&self) -> std::io::Result<()> {
-        let mut records = self.poison_records.lock().unwrap_or_else(|e| e.into_inner());
+        let mut records = self.remains.poison_records.lock().unwrap_or_else(|e| e.into_inner());
         while let Some((branch, body)) = records.front() {
             self.write_dead_letter(&DeadLetter::new(&self.branches[*branch].name, body, "panic"))?;
             records.pop_front();
@@ -346,7 +329,7 @@ impl EngineState {
             }
             let stages = self.stages.iter().chain(&self.branches[at].stages);
             let redacted = stage_runner::redact(partition, line, stages);
-            self.poison_records.lock().unwrap_or_else(|e| e.into_inner()).push_back((at, redacted));
+            self.remains.poison_records.lock().unwrap_or_else(|e| e.into_inner()).push_back((at, redacted));
             counters.dead_lettered.add(records);
         }
         if let Err(error) = self.write_poison_records() {
@@ -373,7 +356,7 @@ impl EngineState {
 
         if self.health.iter().any(|health| health.failing().is_some()) {
             Duration::ZERO
-        } else if self.stopping.load(Ordering::Relaxed) {
+        } else if self.stopping.is_requested.load(Ordering::Relaxed) {
             AT_STOP
         } else {
             Duration::MAX
@@ -416,7 +399,7 @@ impl EngineState {
     /// Reports that acked events could not be made durable. This fails the run even if a later sync succeeds, because
     /// the kernel may have discarded them.
     fn report_failed_sync(&self, text: String) {
-        let mut errors = self.sync_errors.lock().unwrap_or_else(|e| e.into_inner());
+        let mut errors = self.remains.sync_errors.lock().unwrap_or_else(|e| e.into_inner());
         if errors.len() < MAX_ERRORS && !errors.contains(&text) {
             errors.push(text.clone());
         }

@@ -3,6 +3,7 @@
 mod aggregator_checks;
 pub mod alerting;
 pub mod build;
+mod dry_run;
 mod examples;
 pub mod explain;
 mod file_conflicts;

@@ -23,6 +23,6 @@ pub use background::LogReader;
 pub use inputs::backend_source;
 pub use outcome::{Layouts, ReadOutcome};
 pub use period::Period;
-pub use planned_read::{Extent, LogReadError, PlannedRead, ReadOptions, SinkErrors};
+pub use planned_read::{LogReadError, PlannedRead, ReadOptions};
 pub use request::{LINES, LastMetrics, LogRequest};
 pub use seek::{Seek, TailSearch};

@@ -17,7 +17,7 @@ use crate::config::source_files::SourceFiles;
 use crate::config::test_cases::{self, TestCase};
 use crate::config::validate::Validator;
 use crate::config::{Diags, Settings};
-use crate::engine::{self, EngineOptions};
+use crate::engine::{self, EngineOptions, Extent, Forwarding, Purpose};
 use crate::plan::alerting::ALERTS_BRANCH;
 use crate::plan::{CheckOptions, CheckedPipeline, PipelineText, Plan};
 use crate::stages::watch::{Moment, StepWatch};
@@ -143,7 +143,8 @@ pub(crate) fn extract_events(log: &str) -> Result<Vec<Map<String, Value>>, Strin
 }
 
 fn run_plan(mut plan: Plan, script: Script) -> Result<(), String> {
-    let options = EngineOptions { once: true, end_time: Some(script.end_time), ..EngineOptions::default() };
+    let forwarding = Forwarding { end_time: Some(script.end_time), ..Forwarding::default() };
+    let options = EngineOptions::new(Purpose::Forward(forwarding), Extent::ToEnd);
     script.replace_sources(&mut plan);
     let outcome =
         engine::run(plan, options, &watch::Sender::new(false)).map_err(|error| error_chain(&error))?;

@@ -12,6 +12,7 @@ use super::deployments::view_selection::Audience;
 use super::engine_flags::BackendFlags;
 use super::run_report::{explain_empty_period, report};
 use super::{CommandError, INTERRUPTED, diagnostics, fail, print_notice, progress, signals, usage};
+use crate::engine::Extent;
 use crate::engine::exit_code::{Ending, FinalAccount};
 use crate::event::envelope::EnvelopeFields;
 use crate::event::time_resolution::DefaultZone;
@@ -22,7 +23,7 @@ use crate::platform::desktop::{DesktopClient, DesktopLogs, UserFolders};
 use crate::reading::arguments::{Arguments, Subject};
 use crate::reading::inputs::{Input, Inputs, LineOptions};
 use crate::reading::s3::ObjectNeed;
-use crate::reading::{Extent, LogRequest, Period, PlannedRead, ReadOptions, ReadOutcome};
+use crate::reading::{LogRequest, Period, PlannedRead, ReadOptions, ReadOutcome};
 use crate::telemetry::{Progress, error_chain};
 
 mod archives;

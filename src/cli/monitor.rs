@@ -19,7 +19,7 @@ use super::run_report::report_watcher;
 use super::signals::{self, RunSignal};
 use super::timeline::TimelineFormat;
 use super::{CommandError, CommandResult, FAILED, fail, in_background, required_data_dir, web};
-use crate::engine::{self, EngineOptions};
+use crate::engine::{self, EngineOptions, Extent, Forwarding, Purpose};
 use crate::monitor::{self, MonitorOptions};
 use crate::net::tasks;
 use crate::plan::Plan;
@@ -139,7 +139,8 @@ impl MonitorArgs {
         let data_dir =
             homes.transpose().map_err(|error| fail(&error_chain(&error)))?.and_then(|mut homes| homes.pop());
         let _trends = data_dir.as_ref().and_then(|home| TrendRecorder::start(&plan, home));
-        let options = EngineOptions { data_dir, ..EngineOptions::default() };
+        let forwarding = Forwarding { data_dir, ..Forwarding::default() };
+        let options = EngineOptions::new(Purpose::Forward(forwarding), Extent::Follow);
         let is_reload = progress.branches.get().is_some();
         options.progress.carry_over(progress);
         progress.clone_from(&options.progress);

@@ -134,7 +134,7 @@ pub(super) struct AggregateStore {
     full: AtomicBool,
     /// Events queued for removed sinks.
     orphaned: OrphanedEvents,
-    /// See [`EngineOptions::end_time`](super::EngineOptions::end_time).
+    /// See [`Forwarding::end_time`](super::Forwarding::end_time).
     end_time: Option<Nanos>,
 }
 

@@ -186,7 +186,7 @@ impl Lane {
         failpoint::point("lane-encoded");
         // A broker keeps its records for the next reader.
         if bytes > 0 && !state.commits_externally {
-            self.shared.arrivals.record(&state.partition, state.latest);
+            self.shared.stopping.arrivals.record(&state.partition, state.latest);
         }
         if incoming.gap {
             state.skip_gap(&self.shared);
@@ -353,8 +353,8 @@ impl Lane {
     /// Notes the times of the events that have passed the shared stages, and runs them through each branch.
     fn run_branches(&mut self, state: &mut PartitionState, input: BatchInput) {
         self.shared.step_watch.observe(&self.batch);
-        if let Some(watch) = &self.shared.input_watch {
-            watch.observe(&mut self.batch, &self.shared.progress);
+        if let Some(watch) = self.shared.options.reading().and_then(|reading| reading.input_watch.as_ref()) {
+            watch.observe(&mut self.batch, &self.shared.options.progress);
         }
         for row in &self.batch.rows {
             let time = if row.engine_time == NO_TIME { row.timestamp } else { row.engine_time };
@@ -492,8 +492,8 @@ impl Lane {
         for (at, (out, receipt)) in self.outputs.iter_mut().zip(receipts).enumerate() {
             let counters = &shared.counters[at];
             let (counts, branch_counts) = (&self.batch.counts, std::mem::take(&mut out.counts));
-            shared.progress.untimed.add(if at == 0 { branch_counts.untimed } else { 0 });
-            shared.progress.record_period(branch_counts.in_period, branch_counts.outside_period);
+            shared.options.progress.untimed.add(if at == 0 { branch_counts.untimed } else { 0 });
+            shared.options.progress.record_period(branch_counts.in_period, branch_counts.outside_period);
             let moving = counters.update_guard();
             counters.read.add(counts.read);
             counters.made.add(counts.emitted + branch_counts.emitted);

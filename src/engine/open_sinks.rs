@@ -88,7 +88,7 @@ fn open_storage(
         AnySink::Network(_) => plan.run.spool_memory() / sinks,
         _ => LOCAL_SPOOL_MEMORY.min(plan.run.spool_memory()),
     };
-    let (Some(dir), true) = (&options.data_dir, branch.sink.stores_events()) else {
+    let (Some(dir), true) = (options.data_dir(), branch.sink.stores_events()) else {
         return Ok(DeliveryStorage { spool: None, memory });
     };
     let directory = state_dir::spool_dir(dir, &plan.name, &branch.name);

@@ -1,45 +1,38 @@
-//! The start of a run: it opens the checkpoint and the sinks, and starts the threads. [`supervisor`] takes over from there.
-//!
-//! A run checks that it can spawn its threads before it opens sources and sinks.
+//! The start of a run: [`opening`] prepares the checkpoint and the sinks, this module starts the threads, and
+//! [`supervisor`] takes over from there.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::mpsc::{self, Sender};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use tokio::runtime::{Handle, Runtime};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::checkpoint::data_dir::lost_checkpoint;
-use crate::checkpoint::snapshot::Checkpoint;
-use crate::input::{self, RunMode, SourceError, SourceSender};
+use crate::input::{InlineLane, RunMode, SourceBatch, SourceError, SourceSender};
 use crate::output::SendError;
-use crate::output::dead_letter::DeadLetters;
-use crate::plan::{Branch, Plan, PlannedSource};
+use crate::plan::Plan;
 use crate::telemetry::health::SourceHealth;
 
-use super::aggregate_state::{self, AggregateStore};
-use super::checkpointer::{self, Checkpointer};
-use super::external_commits::ExternalCommits;
 use super::lane::LaneRunner;
-use super::open_sinks::{self, SinkStart};
+use super::lane_totals::LaneTotals;
+use super::open_sinks::SinkStart;
 use super::partition_observer::StartupBarrier;
-use super::save_failure::SaveFailure;
 use super::single_record::has_own_date;
-use super::sink_worker::{self, GivingUp, SinkEnd};
-use super::stop_schedule::{Arrivals, StopFacts, StopSignal};
+use super::sink_worker::{self, SinkEnd};
+use super::stop_schedule::{StopFacts, StopSignal};
 use super::tap::TapServer;
-use super::{EngineOptions, EngineState, RunOutcome, StartError, dry_run, threads};
+use super::{EngineOptions, EngineState, RunOutcome, StartError, threads};
 
 mod downstream;
+mod opening;
 mod stop_steps;
 mod supervisor;
 
-use downstream::{BranchTelemetry, DownstreamContext};
+use downstream::DownstreamContext;
+use opening::{OpenRun, RunInput};
 use stop_steps::StopSteps;
 use supervisor::{SourceEnd, Supervisor, ThreadReport};
 
@@ -65,165 +58,122 @@ fn run_with_context(
 
 /// Opens the sinks and starts the lanes, the sinks' threads and the sources.
 fn start(
-    mut plan: Plan,
-    mut options: EngineOptions,
+    plan: Plan,
+    options: EngineOptions,
     stop: &watch::Sender<bool>,
     context: Option<DownstreamContext>,
 ) -> Result<Supervisor<'_>, StartError> {
     plan.watch.start();
-    let multiplies_events = plan.multiplies_events();
-    if options.dry_run {
-        options.data_dir = None;
-        let wrap = |b: Branch| Branch { sink: dry_run::wrap(&b.name, b.sink), ..b };
-        plan.branches = plan.branches.into_iter().map(wrap).collect();
-    }
-    let orphaned_spools = match (&options.data_dir, &context) {
-        (Some(dir), None) => open_sinks::find_orphaned_spools(&plan, dir),
-        _ => Vec::new(),
-    };
-    // Late-event branches receive nothing from this run's sources.
-    let late: Vec<Branch> = plan.branches.extract_if(.., |branch| branch.late_of.is_some()).collect();
-    let resumes = plan.sources.iter().any(|s| s.source.resumes());
-    let can_replay = options.data_dir.is_some() && plan.sources.iter().all(|s| s.source.resumes());
-    let name = context.as_ref().map_or(&plan.name, |context| &context.checkpoint);
-    let (checkpointer, mut saved) = open_checkpoint(&plan, name, &options)?;
-    if let Some(aside) = options.data_dir.as_ref().and_then(|dir| lost_checkpoint(dir, name)) {
-        resume_without_checkpoint(&mut plan, &mut saved, &aside);
-    }
-    let lanes = plan.run.lanes.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, |n| n.get()));
-    let lanes = lanes.max(1);
-    // Each source needs a reader thread and one for file notifications. One more runs short blocking tasks.
-    threads::check_available(WORKERS + lanes + plan.branches.len() + 2 * plan.sources.len() + 1)?;
-    let runtime = DetachedRuntime(Some(threads::start_runtime(WORKERS)?));
+    let OpenRun { shared, input, inboxes, downstream_outcomes, outcome, lane_count, runtime } =
+        opening::open(plan, options, stop, context)?;
     let handle = runtime.handle();
-    let telemetry: Vec<BranchTelemetry> = match &context {
-        Some(context) => vec![context.telemetry.clone()],
-        None => plan.branches.iter().map(|_| Default::default()).collect(),
-    };
-    let late: Vec<(Branch, BranchTelemetry)> =
-        late.into_iter().map(|branch| (branch, BranchTelemetry::default())).collect();
-    // Telemetry covers all sinks, including those for late events.
-    let all = plan.branches.iter().zip(&telemetry).chain(late.iter().map(|(branch, share)| (branch, share)));
-    let all: Vec<(String, BranchTelemetry)> =
-        all.map(|(branch, share)| (branch.name.clone(), share.clone())).collect();
-    let (queues, downstream_outcomes) =
-        downstream::split_downstream(&mut plan, &telemetry, late, &saved, &options, stop);
-    let (counters, health): (Vec<_>, Vec<_>) = telemetry.into_iter().unzip();
-    let (sinks, inboxes) =
-        open_sinks::open_all(&plan, &saved, &options, &health, &handle).inspect_err(|_| {
-            // Close any downstream runs that have started, because the next run needs their files.
-            stop.send_replace(true);
-            aggregate_state::close(&plan.branches, &handle);
-        })?;
-    let saves_positions = checkpointer.is_some() && resumes;
-    let aggregates =
-        AggregateStore::new(&plan.branches, &saved, queues, &counters, saves_positions, stop.subscribe())
-            .with_end_time(options.end_time);
-    let is_downstream = context.is_some();
-    if let Some(started) = context.and_then(|place| place.started) {
-        // The upstream run waits for this signal.
-        let _ = started.send(());
+
+    let mut tap_server = None;
+    if let Some(dir) = shared.options.data_dir()
+        && !shared.is_downstream
+    {
+        tap_server = TapServer::start(&shared.tap, dir, &handle);
     }
-    let branches: Vec<_> = all.iter().map(|(name, (counters, _))| (name.clone(), counters.clone())).collect();
-    let add_source = |planned: &PlannedSource| options.progress.sources.add(&planned.name, planned.kind);
-    let source_health: Vec<_> = plan.sources.iter().map(add_source).collect();
-    // Reusing a `Progress` is a caller error; it keeps the first run's counters.
-    let _ = options.progress.branches.set(branches.clone());
-    let _ = options.progress.sinks.set(all.into_iter().map(|(name, (_, health))| (name, health)).collect());
-    let shared = Arc::new(EngineState {
-        started: Instant::now(),
-        tap: options.tap.clone(),
-        input_watch: options.input_watch.clone(),
-        step_watch: plan.watch,
-        is_downstream,
-        stages: plan.stages,
-        branches: plan.branches,
-        sinks,
-        counters,
-        progress: options.progress.clone(),
-        saves_positions,
-        checkpointer,
-        aggregates,
-        external_commits: ExternalCommits::default(),
-        dead_letters: DeadLetters::new(options.data_dir.as_deref()),
-        dead_letter_count: AtomicU64::new(0),
-        poison_records: Mutex::default(),
-        spooled: Mutex::default(),
-        orphaned_spools,
-        health,
-        fail_fast: options.fail_fast,
-        once: options.once,
-        giving_up: GivingUp::new(options.fail_fast),
-        stopping: AtomicBool::new(false),
-        last_retries: OnceLock::new(),
-        arrivals: Arrivals::default(),
-        save_failure: SaveFailure::new(options.progress.checkpoints.clone()),
-        sync_errors: Mutex::default(),
-    });
-    let tap_dir = options.data_dir.as_ref().filter(|_| !is_downstream);
-    let tap_server = tap_dir.and_then(|dir| TapServer::start(&options.tap, dir, &handle));
     // Save each sink's initial state before sending, as the baseline for the first replay.
     shared.save();
 
     let (reports, reported) = mpsc::channel();
-    let not_started = |_: &StartError| {
-        stop.send_replace(true);
-        aggregate_state::close(&shared.branches, &handle);
-    };
-    let (mut senders, mut lane_threads) = (Vec::new(), Vec::new());
-    for number in 0..lanes {
-        let (sender, batches) = mpsc::channel();
-        senders.push(sender);
-        let runner = Arc::new(LaneRunner::new(shared.clone()));
-        let own = runner.clone();
-        let thread =
-            spawn(&format!("lane-{number}"), move || own.run(batches, lanes)).inspect_err(not_started)?;
-        lane_threads.push((thread, runner));
-    }
-    let runners = || lane_threads.iter().map(|(_, runner)| runner.clone() as Arc<dyn input::InlineLane>);
-    let inline_lane = runners().next().filter(|_| lanes == 1);
-    let splits_exports = options.splits_exports && options.once && options.data_dir.is_none();
-    let sinks = start_sinks(&shared, inboxes, &reports, &handle).inspect_err(not_started)?;
-    let mode = RunMode { once: options.once, from_now: plan.run.from_now, live: options.live };
-    // One per source, plus one for the root sender that theirs are derived from.
-    let barrier = Arc::new(StartupBarrier::new(shared.clone(), plan.sources.len() as u64 + 1));
-    let root_sender =
-        SourceSender::new(senders, inline_lane, plan.run.batch_memory(), saved.partitions, barrier)
-            .with_multiplier(multiplies_events)
-            .with_progress(shared.progress.clone())
-            .with_backlog_limit(options.backlog_limit.clone())
-            .with_date_test(if options.is_view { None } else { Some(has_own_date) })
-            .with_exports(options.exports.clone())
-            .with_part_lanes(runners().filter(|_| splits_exports).collect());
-    let sources = plan.sources.len();
-    let engines = || plan.sources.iter().map(|planned| planned.containers().map(|(engine, _)| engine));
-    let all = Vec::from_iter(engines().flatten());
-    let hosts = Vec::from_iter(engines().map(|engine| engine?.name_among(&all)));
-    let facts = StopFacts { settings: plan.run.clone(), once: options.once, has_streams: !all.is_empty() };
-    let shutdown = forward_stop(stop, options.stop_signal.clone(), &handle);
-    for ((planned, host), health) in plan.sources.into_iter().zip(hosts).zip(source_health) {
-        let sender = root_sender.for_source(&planned.name).with_host(host).with_health(health.clone());
-        let is_finite = planned.source.is_finite();
-        let source = planned.source.run(sender, mode, shutdown.subscribe());
-        handle.spawn(report_source(health, is_finite, handle.spawn(source), reports.clone()));
-    }
-    let steps = StopSteps::new(facts, options.stop_signal, shutdown, root_sender.last_read().clone());
-    drop(root_sender);
+    let abandon = |_: &StartError| opening::abandon(&shared.branches, stop, &handle);
+    let (queues, lanes) = start_lanes(&shared, lane_count).inspect_err(abandon)?;
+    let sinks = start_sinks(&shared, inboxes, &reports, &handle).inspect_err(abandon)?;
+
+    let sources = input.sources.len();
+    let runners = Vec::from_iter(lanes.iter().map(|(_, runner)| runner.clone() as Arc<dyn InlineLane>));
+    let steps = start_sources(&shared, input, queues, runners, stop, &reports, &handle);
+
     Ok(Supervisor {
         stop,
         steps,
         saved_at: Instant::now(),
-        warned_at: (!options.once).then(Instant::now),
-        outcome: RunOutcome { branches, can_replay, ..RunOutcome::default() },
+        warned_at: (!shared.options.ends_by_itself()).then(Instant::now),
+        outcome,
         reported,
         sources,
         sinks,
-        lanes: lane_threads,
+        lanes,
         downstream_outcomes,
         tap_server,
         shared,
         runtime,
     })
+}
+
+/// A lane's thread, and its runner, which a source may also call directly.
+type Lane = (std::thread::JoinHandle<LaneTotals>, Arc<LaneRunner>);
+
+/// Starts the lanes. Returns their queues too.
+fn start_lanes(
+    shared: &Arc<EngineState>,
+    count: usize,
+) -> Result<(Vec<Sender<SourceBatch>>, Vec<Lane>), StartError> {
+    let mut queues = Vec::new();
+    let mut lanes = Vec::new();
+    for number in 0..count {
+        let (queue, batches) = mpsc::channel();
+        let runner = Arc::new(LaneRunner::new(shared.clone()));
+        let own = runner.clone();
+        let thread = spawn(&format!("lane-{number}"), move || own.run(batches, count))?;
+        queues.push(queue);
+        lanes.push((thread, runner));
+    }
+    Ok((queues, lanes))
+}
+
+/// Starts the sources, and returns the steps that stop them.
+fn start_sources(
+    shared: &Arc<EngineState>,
+    input: RunInput,
+    queues: Vec<Sender<SourceBatch>>,
+    runners: Vec<Arc<dyn InlineLane>>,
+    stop: &watch::Sender<bool>,
+    reports: &Sender<ThreadReport>,
+    handle: &Handle,
+) -> StopSteps {
+    let options = &shared.options;
+    let once = options.ends_by_itself();
+    let mode = RunMode { once, from_now: input.settings.from_now, live: options.has_waiting_user() && !once };
+
+    // One per source, plus one for the root sender that theirs are derived from.
+    let barrier = Arc::new(StartupBarrier::new(shared.clone(), input.sources.len() as u64 + 1));
+    let inline_lane = if runners.len() == 1 { runners.first().cloned() } else { None };
+    let mut root_sender =
+        SourceSender::new(queues, inline_lane, input.settings.batch_memory(), input.positions, barrier)
+            .with_multiplier(input.multiplies_events)
+            .with_progress(options.progress.clone());
+    if options.reading().is_none() || input.stores_events {
+        // Stored events need ids that outlast the run. Other records keep their offsets, which also order them.
+        root_sender = root_sender.with_date_test(Some(has_own_date));
+    }
+    if let Some(reading) = options.reading() {
+        root_sender = root_sender
+            .with_backlog_limit(reading.backlog_limit.clone())
+            .with_exports(reading.exports.clone());
+        if once && input.takes_any_order {
+            root_sender = root_sender.with_part_lanes(runners);
+        }
+    }
+
+    let stop_signal =
+        options.forwarding().map(|forwarding| forwarding.stop_signal.clone()).unwrap_or_default();
+    let shutdown = forward_stop(stop, stop_signal.clone(), handle);
+    let engines =
+        Vec::from_iter(input.sources.iter().filter_map(|(planned, _)| Some(planned.containers()?.0)));
+    let hosts =
+        Vec::from_iter(input.sources.iter().map(|(planned, _)| planned.containers()?.0.name_among(&engines)));
+    let facts = StopFacts { settings: input.settings, once, has_streams: !engines.is_empty() };
+
+    for ((planned, health), host) in input.sources.into_iter().zip(hosts) {
+        let sender = root_sender.for_source(&planned.name).with_host(host).with_health(health.clone());
+        let is_finite = planned.source.is_finite();
+        let source = planned.source.run(sender, mode, shutdown.subscribe());
+        handle.spawn(report_source(health, is_finite, handle.spawn(source), reports.clone()));
+    }
+    StopSteps::new(facts, stop_signal, shutdown, root_sender.last_read().clone())
 }
 
 /// Returns the sources' shutdown signal. It follows `stop` at once, unless a signal leaves it to the [`StopSteps`].
@@ -240,45 +190,6 @@ fn forward_stop(
         }
     });
     shutdown
-}
-
-/// Opens the checkpoint `name` if there is a data directory, and returns the saved state that still fits the plan.
-fn open_checkpoint(
-    plan: &Plan,
-    name: &str,
-    options: &EngineOptions,
-) -> Result<(Option<Checkpointer>, Checkpoint), StartError> {
-    let (checkpointer, mut saved) = match &options.data_dir {
-        Some(dir) => {
-            let (checkpointer, saved) = Checkpointer::open(dir, name, &plan.branches)?;
-            (Some(checkpointer), saved)
-        }
-        None => (None, Checkpoint::default()),
-    };
-    let branch_stages = plan.branches.iter().flat_map(|b| &b.stages);
-    let aggregating = plan.branches.iter().filter(|b| b.aggregator.is_some()).map(|b| b.name.as_str());
-    checkpointer::validate_saved(
-        &mut saved,
-        &plan.stages.iter().chain(branch_stages).collect::<Vec<_>>(),
-        &aggregating.collect::<Vec<_>>(),
-    );
-    Ok((checkpointer, saved))
-}
-
-/// Keeps a run from discarding what only a first start may discard: the logs' backlog, and a sink's file. That outlasts one
-/// run, which may end before it has opened every log.
-fn resume_without_checkpoint(plan: &mut Plan, saved: &mut Checkpoint, aside: &Path) {
-    for branch in &plan.branches {
-        saved.sinks.entry(branch.name.clone()).or_insert(serde_json::Value::Null);
-    }
-
-    if plan.run.from_now {
-        plan.run.from_now = false;
-        tracing::warn!(
-            "`start: now` skips nothing, because a checkpoint was lost; remove {} once the backlog is delivered",
-            aside.display()
-        );
-    }
 }
 
 /// Starts a thread for each sink that has an inbox, and returns their number.
@@ -324,9 +235,6 @@ async fn report_source(
     };
     drop(reports.send(ThreadReport::Source(health, result)));
 }
-
-/// Threads of the runtime that sinks and sources share.
-const WORKERS: usize = 2;
 
 /// A runtime that shuts down without waiting, so that a blocked read (a stalled network file) cannot delay the exit.
 struct DetachedRuntime(Option<Runtime>);

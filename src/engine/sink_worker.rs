@@ -176,11 +176,11 @@ async fn deliver(
         dead_letter: &|letter| shared.write_dead_letter(letter),
         sync_dead_letters: &|| shared.dead_letters.sync(),
         dead_letter_bytes: &|| shared.dead_letters.size(&branch.name),
-        giving_up: &shared.giving_up,
-        stopping: &shared.stopping,
+        giving_up: &shared.stopping.giving_up,
+        stopping: &shared.stopping.is_requested,
         last_retries: &|| last_retries(shared, &branch.sink),
         pool,
-        fail_fast: shared.fail_fast,
+        fail_fast: shared.options.has_waiting_user(),
     };
     let delivery = sink.delivery().with_settings(&branch.delivery);
     let dir = storage.spool.as_ref().map(|spool| spool.dir().to_owned());
@@ -189,7 +189,7 @@ async fn deliver(
     let events = shared.counters[at].spooled.get();
     if events > 0 {
         let spooled = Leftover::Spooled { sink: branch.name.clone(), events, dir: dir.unwrap_or_default() };
-        shared.spooled.lock().unwrap_or_else(|e| e.into_inner()).push(spooled);
+        shared.remains.spooled.lock().unwrap_or_else(|e| e.into_inner()).push(spooled);
     }
     match delivered {
         Delivered::All | Delivered::Spooled(_) => SinkEnd::Done,
@@ -201,10 +201,10 @@ async fn deliver(
 
 fn last_retries(shared: &EngineState, sink: &AnySink) -> Option<LastRetries> {
     // A job must not end before its files are written.
-    if shared.once && matches!(sink, AnySink::Sink(_)) {
+    if shared.options.ends_by_itself() && matches!(sink, AnySink::Sink(_)) {
         return Some(LastRetries::UntilDeadline);
     }
-    shared.last_retries.get().copied()
+    shared.stopping.last_retries.get().copied()
 }
 
 /// Runs a local sink that has a spool.
@@ -323,7 +323,9 @@ impl SinkWorker<'_> {
         match self.runtime.block_on(self.sink.tick()) {
             Ok(()) => Ok(()),
             Err(SendError::Closed { .. }) => Err(SinkEnd::Closed),
-            Err(error) if self.shared.giving_up.load(Ordering::Relaxed) => Err(SinkEnd::Failed(error)),
+            Err(error) if self.shared.stopping.giving_up.load(Ordering::Relaxed) => {
+                Err(SinkEnd::Failed(error))
+            }
             Err(error) => {
                 tracing::warn!(sink = %self.shared.branches[self.at].name, "{}", error_chain(&error));
                 self.pause(INITIAL_BACKOFF);
@@ -360,7 +362,7 @@ impl SinkWorker<'_> {
                 }
                 Err(error @ (SendError::Unreachable { .. } | SendError::Listen { .. })) => {
                     health.record_failure(&error_chain(&error));
-                    if self.shared.giving_up.load(Ordering::Relaxed) {
+                    if self.shared.stopping.giving_up.load(Ordering::Relaxed) {
                         return Err(SinkEnd::Failed(error));
                     }
                     tracing::warn!(sink = %self.shared.branches[self.at].name, delay = ?backoff, "{}", error_chain(&error));
@@ -375,7 +377,7 @@ impl SinkWorker<'_> {
                 let name = &self.shared.branches[self.at].name;
                 let reason = format!("dead letters cannot be written: {error}");
                 health.record_failure(&reason);
-                if self.shared.giving_up.load(Ordering::Relaxed) {
+                if self.shared.stopping.giving_up.load(Ordering::Relaxed) {
                     return Err(SinkEnd::Failed(SendError::Refused { destination: name.clone(), reason }));
                 }
                 if !std::mem::replace(&mut logged, true) {
@@ -439,7 +441,7 @@ impl SinkWorker<'_> {
     fn pause(&self, wait: Duration) {
         let step = Duration::from_millis(50);
         let mut left = wait;
-        while !left.is_zero() && !self.shared.giving_up.load(Ordering::Relaxed) {
+        while !left.is_zero() && !self.shared.stopping.giving_up.load(Ordering::Relaxed) {
             let now = left.min(step);
             std::thread::park_timeout(now);
             left = left.saturating_sub(now);

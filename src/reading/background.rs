@@ -3,7 +3,8 @@
 use tokio::sync::{oneshot, watch};
 
 use super::outcome::ReadOutcome;
-use super::planned_read::{Extent, LogReadError, PlannedRead, ReadOptions, SinkErrors};
+use super::planned_read::{LogReadError, PlannedRead, ReadOptions};
+use crate::engine::{Extent, SinkErrors};
 use crate::engine::{RunOutcome, StartError};
 
 /// A read on a background thread, which does not delay process exit. It stops when this is dropped.

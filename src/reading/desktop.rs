@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::planned_read::Extent;
+use crate::engine::Extent;
 use crate::event::time::to_rfc3339;
 use crate::platform::desktop::DesktopLogs;
 

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::desktop;
-use super::planned_read::{Extent, ReadContext};
+use super::planned_read::ReadContext;
 use super::request::LogRequest;
 use super::s3::Download;
+use crate::engine::Extent;
 use crate::event::envelope::EnvelopeFields;
 use crate::event::time_resolution::DefaultZone;
 use crate::event::{Nanos, time};

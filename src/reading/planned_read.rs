@@ -9,9 +9,8 @@ use super::s3::Download;
 use super::seek::Seek;
 use crate::config::report::Report;
 use crate::engine::input_watch::{InputWatch, Question};
-use crate::engine::{self, EngineOptions, StartError};
+use crate::engine::{self, EngineOptions, Extent, Purpose, Reading, SinkErrors, StartError};
 use crate::input::ExportOptions;
-use crate::output::AnySink;
 use crate::plan::Plan;
 use crate::stages::watch::{StepWatch, remove_guesses};
 use crate::telemetry::Progress;
@@ -31,26 +30,6 @@ pub enum LogReadError {
     /// The panic hook has reported the cause.
     #[error("the pipeline panicked")]
     Panicked,
-}
-
-/// Where a read ends.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Extent {
-    /// At the current end of the logs.
-    #[default]
-    ToEnd,
-    /// When it is stopped.
-    Follow,
-}
-
-/// The effect of a sink's error.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum SinkErrors {
-    /// It ends the read, because a user waits for the output.
-    #[default]
-    End,
-    /// The sink tries again.
-    Retry,
 }
 
 /// The choices of a read's caller.
@@ -125,24 +104,17 @@ impl PlannedRead {
         // Without an end, the engine logs each warning when it is due.
         let steps = if question.is_live { StepWatch::default() } else { self.plan.watch.collect() };
         let watch = is_watched.then(|| Arc::new(InputWatch::new(question, steps)));
-        let has_waiting_user = options.sink_errors == SinkErrors::End;
 
-        let engine_options = EngineOptions {
-            once: options.extent == Extent::ToEnd,
-            fail_fast: has_waiting_user,
-            live: has_waiting_user && options.extent == Extent::Follow,
+        let reading = Reading {
+            sink_errors: options.sink_errors,
             backlog_limit: backlog_limit.map(Arc::new),
-            // Reducers take events in any order.
-            splits_exports: self
-                .plan
-                .branches
-                .iter()
-                .all(|branch| matches!(branch.sink, AnySink::Summary(_))),
-            is_view: !self.plan.branches.iter().any(|branch| branch.sink.stores_events()),
             exports,
             input_watch: watch.clone(),
+        };
+        let engine_options = EngineOptions {
+            purpose: Purpose::Read(reading),
+            extent: options.extent,
             progress: options.progress.clone(),
-            ..EngineOptions::default()
         };
         let run = engine::run(self.plan, engine_options, stop)?;
         Ok(ReadOutcome { run, progress: options.progress, watch, unreachable_engines })

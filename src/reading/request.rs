@@ -8,10 +8,11 @@ use serde_json::{Value, json};
 
 use super::background::LogReader;
 use super::period::Period;
-use super::planned_read::{Extent, LogReadError, PlannedRead, ReadContext};
+use super::planned_read::{LogReadError, PlannedRead, ReadContext};
 use super::seek::{self, TailSearch};
 use crate::config::flag_sources::FlagSources;
 use crate::config::report::Report;
+use crate::engine::Extent;
 use crate::engine::input_watch::WatchedFilter;
 use crate::event::field::{depends_on_calls, is_about_calls};
 use crate::event::{BoxFuture, Field};

@@ -8,11 +8,12 @@ use super::archive::MAX_CLOCK_LEAD;
 use super::protocol::OpenFiles;
 use crate::analyze::report::Timestamp;
 use crate::config::{Diags, Settings};
+use crate::engine::Extent;
 use crate::event::reducer::{AnyAggregate, Reducer};
 use crate::event::{Batch, NO_TIME, Nanos, RowFlags, Schema, unix_now};
 use crate::output::{SendError, SummarySink};
 use crate::reading::inputs::Inputs;
-use crate::reading::{Extent, LogRequest, Period, ReadOutcome};
+use crate::reading::{LogRequest, Period, ReadOutcome};
 use crate::skipping::{Dependence, SearchTerms};
 use crate::telemetry::TimeExtent;
 

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::sync::{Arc, Mutex};
 
 use mcpp::config::{Diags, Settings};
-use mcpp::engine::{self, EngineOptions};
+use mcpp::engine::{self, EngineOptions, Extent, Forwarding, Purpose, Reading};
 use mcpp::event::reducer::{AnyAggregate, Reducer};
 use mcpp::event::{Batch, Event, EventId, RowFlags, Schema};
 use mcpp::output::{SendError, SummarySink};
@@ -57,12 +57,12 @@ impl SummarySink for Collect {
     }
 }
 
-fn read(path: &str, lanes: usize, splits_exports: bool) -> Seen {
+fn read(path: &str, lanes: usize, purpose: Purpose) -> Seen {
     let collect = Collect::default();
     let request = LogRequest::new("test", json!({ "file": { "paths": [path] } })).reduce(collect.clone());
     let mut plan = request.check().unwrap().plan;
     plan.run.lanes = Some(lanes);
-    let options = EngineOptions { once: true, splits_exports, ..EngineOptions::default() };
+    let options = EngineOptions::new(purpose, Extent::ToEnd);
     let outcome = engine::run(plan, options, &watch::Sender::new(false)).unwrap();
     assert_eq!((outcome.failed, outcome.unreadable), (vec![], 0));
     let mut seen = collect.0.lock().unwrap().clone();
@@ -74,10 +74,10 @@ fn read(path: &str, lanes: usize, splits_exports: bool) -> Seen {
 fn assert_read_in_parts(text: &str, parts: usize) -> Vec<(u64, bool, String)> {
     let dir = test_dir();
     let path = write_file(dir.path(), "export.ndjson", text);
-    let in_order = read(&path, 2, false);
+    let in_order = read(&path, 2, Purpose::Forward(Forwarding::default()));
     assert_eq!(in_order.partitions.len(), 1);
     for lanes in [1, 3] {
-        let split = read(&path, lanes, true);
+        let split = read(&path, lanes, Purpose::Read(Reading::default()));
         assert_eq!(split.partitions.len(), parts, "{:?}", split.partitions);
         assert_eq!(split.events.iter().zip(&in_order.events).find(|(a, b)| a != b), None);
         assert_eq!(split.events.len(), in_order.events.len());

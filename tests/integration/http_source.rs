@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::harness::mock_pipeline::{RecordedEvents, SinkMode, messages, recording_branch};
 use crate::harness::{Process, export, mcpp, test_dir, wait_until, write_file};
+use mcpp::engine::{EngineOptions, Extent, Forwarding, Purpose};
 use mcpp::plan::Plan;
 use tokio::sync::watch;
 
@@ -220,8 +221,14 @@ fn with_sinks(
     let (stop, _) = watch::channel(false);
     std::thread::scope(|scope| {
         let stops = stop.clone();
-        let run = scope
-            .spawn(move || mcpp::engine::run(plan, mcpp::engine::EngineOptions::default(), &stops).unwrap());
+        let run = scope.spawn(move || {
+            mcpp::engine::run(
+                plan,
+                EngineOptions::new(Purpose::Forward(Forwarding::default()), Extent::Follow),
+                &stops,
+            )
+            .unwrap()
+        });
         test(&kept);
         stop.send_replace(true);
         run.join().unwrap()

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use mcpp::engine::{self, EngineOptions};
+use mcpp::engine::{self, EngineOptions, Extent, Forwarding, Purpose};
 use mcpp::plan::{CheckOptions, Plan};
 use serde_json::json;
 
@@ -192,7 +192,7 @@ fn shipped_pipelines_warn_about_no_sample() {
             let watch = plan.watch.collect();
             engine::run(
                 plan,
-                EngineOptions { once: true, ..EngineOptions::default() },
+                EngineOptions::new(Purpose::Forward(Forwarding::default()), Extent::ToEnd),
                 &tokio::sync::watch::Sender::new(false),
             )
             .unwrap();

@@ -8,12 +8,12 @@ use crate::cli::deployments::engines::{ListedEngine, all_containers};
 use crate::cli::deployments::hints::{MAX_LISTED, Suggestion, running_here};
 use crate::cli::deployments::view_selection::{Audience, ViewSelection};
 use crate::cli::{CommandError, DONE, FAILED, engine_flags, fail, print_notice, print_to_stderr, usage};
+use crate::engine::Extent;
 use crate::net::tasks;
 use crate::platform::Deployment;
 use crate::platform::deployment::ContainerState;
 use crate::platform::replica::PodLogs;
 use crate::platform::select::{Selection, UnmatchedTarget};
-use crate::reading::Extent;
 use crate::reading::arguments::may_be_path;
 use crate::reading::inputs::{DeploymentInput, Input};
 

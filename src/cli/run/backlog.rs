@@ -41,7 +41,7 @@ pub(super) struct BacklogReporter {
 
 impl BacklogReport {
     /// Creates the report.
-    pub(super) fn new(plans: &[Plan], all: Vec<Arc<Progress>>, is_first: bool) -> BacklogReport {
+    pub(super) fn new(plans: &[&Plan], all: Vec<Arc<Progress>>, is_first: bool) -> BacklogReport {
         let mut sources = plans.iter().flat_map(|plan| &plan.sources);
         let only_containers =
             sources.all(|source| matches!(source.kind, "docker" | "container_files" | "kubernetes"));

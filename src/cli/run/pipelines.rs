@@ -1,7 +1,7 @@
 //! Starts and stops the pipelines of one loaded configuration.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, OnceLock, PoisonError};
 use std::thread::JoinHandle;
@@ -12,13 +12,15 @@ use crate::cli::signals::RunSignal;
 use crate::cli::timeline::TimelineFormat;
 use crate::cli::{CommandError, DONE, fail, print_notice, progress, web};
 use crate::engine::exit_code::{Ending, FinalAccount, Shortfall};
-use crate::engine::{self, EngineOptions, Leftover, ReloadLeftovers, RunOutcome, StartError, StopSignal};
+use crate::engine::{
+    self, EngineOptions, Extent, Forwarding, Leftover, Purpose, ReloadLeftovers, RunOutcome, StartError,
+    StopSignal,
+};
 use crate::input::Source;
 use crate::metrics::self_metrics::ObservedPipeline;
 use crate::monitor::{self, MonitorOptions};
 use crate::net::worker::Worker;
 use crate::plan::Plan;
-use crate::telemetry::Progress;
 use crate::telemetry::error_chain;
 use crate::trends::recorder::TrendRecorder;
 use crate::web::WebServer;
@@ -45,7 +47,23 @@ pub(super) struct PipelineStarter<'a> {
 /// The thread of a pipeline.
 type PipelineThread = JoinHandle<Result<RunOutcome, StartError>>;
 
+/// A pipeline that is about to start.
+struct Pipeline {
+    plan: Plan,
+    /// The directory of its state, if it saves any.
+    home: Option<PathBuf>,
+    observed: ObservedPipeline,
+    dashboard: Option<WebServer>,
+}
+
+impl Pipeline {
+    fn has_checkpoint(&self) -> bool {
+        self.home.as_ref().is_some_and(|home| engine::has_checkpoint(home, &self.plan.name))
+    }
+}
+
 /// A set of running pipelines.
+#[derive(Default)]
 pub(super) struct ActivePipelines {
     stop: watch::Sender<bool>,
     stop_signal: Arc<OnceLock<StopSignal>>,
@@ -61,8 +79,7 @@ pub(super) struct ActivePipelines {
     status: Option<RunStatus>,
     recorders: Vec<Worker>,
     monitors: Vec<Worker>,
-    /// One per pipeline.
-    dashboards: Vec<Option<WebServer>>,
+    dashboards: Vec<WebServer>,
 }
 
 /// The combined outcome of a set of pipelines.
@@ -78,36 +95,97 @@ pub(super) struct PipelineResults {
 
 impl PipelineStarter<'_> {
     /// Starts the pipelines.
-    pub(super) fn start(&mut self, mut plans: Vec<Plan>) -> Result<ActivePipelines, CommandError> {
-        // A dry run neither saves nor migrates state.
-        let dir = self.data_dir.as_ref().filter(|_| !self.args.dry_run);
-        let homes: Vec<Option<PathBuf>> = match dir {
-            Some(dir) => {
-                let claimed = engine::claim_pipeline_dirs(dir, &mut plans);
-                claimed.map_err(|error| fail(&error_chain(&error)))?.into_iter().map(Some).collect()
+    pub(super) fn start(&mut self, plans: Vec<Plan>) -> Result<ActivePipelines, CommandError> {
+        let mut pipelines = self.claim_state(plans)?;
+        self.carry_over_counters(&pipelines);
+        self.serve_api(&pipelines)?;
+
+        let monitors = self.start_monitors(&pipelines)?;
+        if let Some(dir) = self.state_dir()
+            && !self.args.once
+        {
+            for one in &mut pipelines {
+                one.dashboard = web::start_beside(&one.plan, &one.observed.progress, dir)?;
             }
-            None => vec![None; plans.len()],
-        };
-        homes.iter().flatten().for_each(|home| self.reload_leftovers.hand_over(home));
-        let observed: Vec<ObservedPipeline> = plans
-            .iter()
-            .map(|plan| ObservedPipeline {
-                pipeline: plan.name.clone(),
-                progress: Arc::new(Progress::default()),
-            })
-            .collect();
-        let mut running = self.running.write().unwrap_or_else(PoisonError::into_inner);
-        for old in std::mem::replace(&mut *running, observed.clone()) {
-            let heir = observed.iter().find(|new| new.pipeline == old.pipeline).or(observed.first());
-            heir.inspect(|new| new.progress.carry_over(&old.progress));
         }
-        drop(running);
-        let listens: Vec<_> = match self.args.api {
+
+        let mut active = ActivePipelines { monitors, ..ActivePipelines::default() };
+        let counters = Vec::from_iter(pipelines.iter().map(|one| one.observed.progress.clone()));
+        if self.args.once {
+            active.line = progress::show(counters);
+        } else {
+            let plans = Vec::from_iter(pipelines.iter().map(|one| &one.plan));
+            let is_first = !pipelines.iter().any(Pipeline::has_checkpoint);
+            active.backlog_reporter = Some(BacklogReport::new(&plans, counters, is_first).spawn());
+            active.recorders = pipelines
+                .iter()
+                .filter_map(|one| TrendRecorder::start(&one.plan, one.home.as_ref()?))
+                .collect();
+        }
+        let shown = pipelines.iter().map(|one| (one.observed.clone(), self.dlq_location(one)));
+        active.status = RunStatus::start(shown.collect(), self.args.once);
+
+        for one in pipelines {
+            if let Err(cause) = self.spawn(one, &mut active) {
+                // Those that have started save their positions before the process ends.
+                active.stop.send_replace(true);
+                for (_, thread) in active.threads {
+                    let _: std::thread::Result<_> = thread.join();
+                }
+                return Err(fail(&format!("cannot spawn a thread for a pipeline: {cause}")));
+            }
+        }
+        Ok(active)
+    }
+
+    /// The data directory, unless this is a dry run, which neither saves nor migrates state.
+    fn state_dir(&self) -> Option<&Path> {
+        if self.args.dry_run { None } else { self.data_dir.as_deref() }
+    }
+
+    fn dlq_location(&self, one: &Pipeline) -> Option<DlqLocation> {
+        Some(DlqLocation { data_dir: self.state_dir()?.to_owned(), pipeline: one.plan.name.clone() })
+    }
+
+    /// Gives each plan its directory, and the name of its state.
+    fn claim_state(&mut self, mut plans: Vec<Plan>) -> Result<Vec<Pipeline>, CommandError> {
+        let homes = match self.state_dir() {
+            Some(dir) => {
+                engine::claim_pipeline_dirs(dir, &mut plans).map_err(|error| fail(&error_chain(&error)))?
+            }
+            None => Vec::new(),
+        };
+        homes.iter().for_each(|home| self.reload_leftovers.hand_over(home));
+
+        let mut homes = homes.into_iter();
+        let to_pipeline = |plan: Plan| Pipeline {
+            observed: ObservedPipeline { pipeline: plan.name.clone(), progress: Arc::default() },
+            home: homes.next(),
+            dashboard: None,
+            plan,
+        };
+        Ok(plans.into_iter().map(to_pipeline).collect())
+    }
+
+    /// Shows the new pipelines in the API. Each continues the counters of its namesake; the first gets the rest.
+    fn carry_over_counters(&self, pipelines: &[Pipeline]) {
+        let observed = Vec::from_iter(pipelines.iter().map(|one| one.observed.clone()));
+        let mut running = self.running.write().unwrap_or_else(PoisonError::into_inner);
+        for old in std::mem::replace(&mut *running, observed) {
+            if let Some(heir) = running.iter().find(|new| new.pipeline == old.pipeline).or(running.first()) {
+                heir.progress.carry_over(&old.progress);
+            }
+        }
+    }
+
+    /// Listens on the addresses of the API that no earlier configuration has opened.
+    fn serve_api(&mut self, pipelines: &[Pipeline]) -> Result<(), CommandError> {
+        let addresses: Vec<_> = match self.args.api {
             _ if self.args.dry_run => Vec::new(),
             Some(listen) => vec![listen],
-            None => plans.iter().filter_map(|plan| plan.run.api).collect(),
+            None => pipelines.iter().filter_map(|one| one.plan.run.api).collect(),
         };
-        for listen in listens {
+        for listen in addresses {
             if self.served.contains(&listen) {
                 continue;
             }
@@ -117,112 +195,12 @@ impl PipelineStarter<'_> {
             }
             self.served.push(listen);
         }
-        let monitors = self.start_monitors(&plans, &observed)?;
-        let serve = |(plan, one): (&Plan, &ObservedPipeline)| {
-            dir.filter(|_| !self.args.once)
-                .map_or(Ok(None), |dir| web::start_beside(plan, &one.progress, dir))
-        };
-        let dashboards: Vec<_> = plans.iter().zip(&observed).map(serve).collect::<Result<_, _>>()?;
-        let all = observed.iter().map(|one| one.progress.clone()).collect();
-        let (mut line, mut backlog_reporter) = (None, None);
-        if self.args.once {
-            line = progress::show(all);
-        } else {
-            let saved = |(plan, home): (&Plan, &Option<PathBuf>)| {
-                home.as_ref().is_some_and(|home| engine::has_checkpoint(home, &plan.name))
-            };
-            backlog_reporter =
-                Some(BacklogReport::new(&plans, all, !plans.iter().zip(&homes).any(saved)).spawn());
-        }
-        let recorders = match self.args.once {
-            true => Vec::new(),
-            false => plans
-                .iter()
-                .zip(&homes)
-                .filter_map(|(plan, home)| TrendRecorder::start(plan, home.as_ref()?))
-                .collect(),
-        };
-        let dlq_location = |one: &ObservedPipeline| {
-            dir.map(|dir| DlqLocation { data_dir: dir.clone(), pipeline: one.pipeline.clone() })
-        };
-        let observed: Vec<_> = observed.into_iter().map(|one| (one.clone(), dlq_location(&one))).collect();
-        let status = RunStatus::start(observed.clone(), self.args.once);
-        let (stop, _) = watch::channel(false);
-        let stop_signal = Arc::<OnceLock<StopSignal>>::default();
-        let mut branches = plans.iter().flat_map(|plan| &plan.branches);
-        let stores_events = !self.args.dry_run && branches.any(|branch| branch.sink.stores_events());
-        let mut threads = Vec::new();
-        for ((plan, (observed, store)), home) in plans.into_iter().zip(observed).zip(homes) {
-            let is_lossy = |source: &dyn Source| !source.resumes() && !source.acknowledges();
-            let lossy = plan.sources.iter().find(|planned| is_lossy(&*planned.source));
-            if let (Some(source), Some(_)) = (lossy, &self.data_dir) {
-                let name = &source.name;
-                print_notice(&format!(
-                    "source {name} cannot be read again: in-flight events are lost if mcpp is killed"
-                ));
-            }
-            let observer = dashboards[threads.len()].as_ref().and_then(|server| server.observer.clone());
-            let options = EngineOptions {
-                backlog_limit: None,
-                end_time: None,
-                tap: Arc::new(engine::tap::Tap::new(&plan).with_observer(observer)),
-                once: self.args.once,
-                dry_run: self.args.dry_run,
-                fail_fast: false,
-                live: false,
-                splits_exports: false,
-                is_view: false,
-                exports: None,
-                input_watch: None,
-                data_dir: home,
-                stop_signal: stop_signal.clone(),
-                progress: observed.progress,
-            };
-            let (others, stop, sender) = (stop.clone(), stop.clone(), self.signal_sender.clone());
-            let run = move || {
-                let ended = catch_unwind(AssertUnwindSafe(|| engine::run(plan, options, &stop)));
-                if !matches!(ended, Ok(Ok(_))) {
-                    // Stop the other pipelines too, so that the failure is noticed.
-                    stop.send_replace(true);
-                }
-                // The receiver lives until the process exits.
-                let _ = sender.send(RunSignal::Ended);
-                ended.unwrap_or_else(|panic| resume_unwind(panic))
-            };
-            let thread = std::thread::Builder::new().spawn(run).map_err(|cause| {
-                // Those that have started save their positions before the process ends.
-                others.send_replace(true);
-                for (_, thread) in threads.drain(..) {
-                    let _: std::thread::Result<_> = std::thread::JoinHandle::join(thread);
-                }
-                fail(&format!("cannot spawn a thread for a pipeline: {cause}"))
-            })?;
-            threads.push((store, thread));
-        }
-        let remaining = threads.len();
-        Ok(ActivePipelines {
-            stop,
-            stop_signal,
-            is_asked_to_stop: false,
-            threads,
-            stores_events,
-            remaining,
-            line,
-            backlog_reporter,
-            status,
-            recorders,
-            monitors,
-            dashboards,
-        })
+        Ok(())
     }
 
     /// Starts a monitor for each pipeline that has `alerts:`.
-    fn start_monitors(
-        &self,
-        plans: &[Plan],
-        observed: &[ObservedPipeline],
-    ) -> Result<Vec<Worker>, CommandError> {
-        if self.args.once && plans.iter().any(|plan| plan.alerts.is_some()) {
+    fn start_monitors(&self, pipelines: &[Pipeline]) -> Result<Vec<Worker>, CommandError> {
+        if self.args.once && pipelines.iter().any(|one| one.plan.alerts.is_some()) {
             print_notice("--once evaluates no alerts; `mcpp alerts test` runs rules over existing logs");
             return Ok(Vec::new());
         }
@@ -231,12 +209,61 @@ impl PipelineStarter<'_> {
             dry_run: self.args.dry_run,
             report: TimelineFormat::Log.to_reporter(),
         };
-        let started =
-            plans.iter().zip(observed).map(|(plan, one)| monitor::start(plan, &one.progress, &options));
+        let started = pipelines.iter().map(|one| monitor::start(&one.plan, &one.observed.progress, &options));
         started
             .filter_map(Result::transpose)
             .collect::<Result<_, _>>()
             .map_err(|error| fail(&error.to_string()))
+    }
+
+    /// Runs a pipeline on its own thread.
+    fn spawn(&self, one: Pipeline, active: &mut ActivePipelines) -> std::io::Result<()> {
+        let dlq_location = self.dlq_location(&one);
+        let Pipeline { mut plan, home, observed, dashboard } = one;
+
+        let is_lossy = |source: &dyn Source| !source.resumes() && !source.acknowledges();
+        if self.data_dir.is_some()
+            && let Some(lossy) = plan.sources.iter().find(|planned| is_lossy(&*planned.source))
+        {
+            let name = &lossy.name;
+            print_notice(&format!(
+                "source {name} cannot be read again: in-flight events are lost if mcpp is killed"
+            ));
+        }
+
+        let observer = dashboard.as_ref().and_then(|server| server.observer.clone());
+        active.dashboards.extend(dashboard);
+        let forwarding = Forwarding {
+            data_dir: home,
+            tap: Arc::new(engine::tap::Tap::new(&plan).with_observer(observer)),
+            stop_signal: active.stop_signal.clone(),
+            end_time: None,
+        };
+        let extent = if self.args.once { Extent::ToEnd } else { Extent::Follow };
+        let options =
+            EngineOptions { purpose: Purpose::Forward(forwarding), extent, progress: observed.progress };
+
+        if self.args.dry_run {
+            plan.print_instead_of_sending();
+        } else {
+            active.stores_events |= plan.branches.iter().any(|branch| branch.sink.stores_events());
+        }
+
+        let stop = active.stop.clone();
+        let signals = self.signal_sender.clone();
+        let thread = std::thread::Builder::new().spawn(move || {
+            let ended = catch_unwind(AssertUnwindSafe(|| engine::run(plan, options, &stop)));
+            if !matches!(ended, Ok(Ok(_))) {
+                // Stop the other pipelines too, so that the failure is noticed.
+                stop.send_replace(true);
+            }
+            // The receiver lives until the process exits.
+            let _ = signals.send(RunSignal::Ended);
+            ended.unwrap_or_else(|panic| resume_unwind(panic))
+        })?;
+        active.threads.push((dlq_location, thread));
+        active.remaining += 1;
+        Ok(())
     }
 
     /// Waits for the pipelines to finish.

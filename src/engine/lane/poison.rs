@@ -16,7 +16,7 @@ impl Lane {
         bytes: &[u8],
         input: BatchInput,
     ) {
-        self.shared.progress.panics.add(1);
+        self.shared.options.progress.panics.add(1);
         tracing::error!(partition = %state.partition.name, offset = input.offset, "a stage panicked; running the batch again line by line");
         state.stages = snapshot;
         self.reset_outputs();

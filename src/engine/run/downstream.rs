@@ -71,7 +71,8 @@ pub(super) fn split_downstream(
 ) -> (Vec<AggregateQueues>, Outcomes) {
     let outcomes = Outcomes::default();
     let mut queues = Vec::new();
-    let persistent = options.data_dir.is_some() && plan.sources.iter().any(|source| source.source.resumes());
+    let persistent =
+        options.data_dir().is_some() && plan.sources.iter().any(|source| source.source.resumes());
     let (name, settings) = (plan.name.clone(), plan.run.clone());
     let new_run = |kind: &'static str, schema: Schema, branch: Branch, share: BranchTelemetry| {
         let queue =

@@ -66,7 +66,7 @@ impl StopSteps {
         }
 
         if request.at.elapsed() >= request.schedule.deliver {
-            shared.giving_up.store(true, Ordering::Relaxed);
+            shared.stopping.giving_up.store(true, Ordering::Relaxed);
             // A downstream run takes the events of its upstream run until now.
             self.shutdown.send_replace(true);
         }
@@ -77,13 +77,13 @@ impl StopSteps {
         let request = StopRequest { at: Instant::now(), schedule: StopSchedule::new(signal, &self.facts) };
         self.request = Some(request);
         self.busy_at = request.at;
-        shared.arrivals.start(unix_now());
-        shared.stopping.store(true, Ordering::Relaxed);
+        shared.stopping.arrivals.start(unix_now());
+        shared.stopping.is_requested.store(true, Ordering::Relaxed);
 
         if signal.is_some() {
             let retries =
                 if request.schedule.is_final { LastRetries::UntilDeadline } else { LastRetries::One };
-            shared.last_retries.get_or_init(|| retries);
+            shared.stopping.last_retries.get_or_init(|| retries);
             // The process may be killed before the last step.
             shared.save();
         }
@@ -92,8 +92,8 @@ impl StopSteps {
 
     /// Ends the first step if the sources are quiet, or its time is up.
     fn end_sources_if_quiet(&mut self, StopRequest { at, schedule }: StopRequest, shared: &EngineState) {
-        let arrivals = shared.arrivals.count(&schedule, &self.last_read);
-        let is_starting = shared.progress.sources.all().iter().any(|source| source.is_starting());
+        let arrivals = shared.stopping.arrivals.count(&schedule, &self.last_read);
+        let is_starting = shared.options.progress.sources.all().iter().any(|source| source.is_starting());
         if arrivals != self.arrivals || is_starting || self.last_read.has_blocked_readers() {
             self.arrivals = arrivals;
             self.busy_at = Instant::now();
@@ -107,7 +107,7 @@ impl StopSteps {
         if !is_quiet {
             self.leftovers.push(Leftover::BusySources);
         }
-        for fault in shared.progress.to_account().faults {
+        for fault in shared.options.progress.to_account().faults {
             if let Component::Source { name, .. } = fault.component
                 && matches!(fault.impact, Impact::Whole | Impact::Partial)
             {
@@ -129,6 +129,7 @@ impl StopSteps {
     pub(super) fn end_input(&self, shared: &EngineState) {
         if self.is_final() {
             shared
+                .stopping
                 .last_retries
                 .get_or_init(|| LastRetries::AtLeastUntil(Instant::now() + self.facts.settings.shutdown));
         }

@@ -8,15 +8,13 @@
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, PoisonError};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
 use super::stop_steps::StopSteps;
-use super::{DetachedRuntime, downstream};
-use crate::engine::lane::LaneRunner;
-use crate::engine::lane_totals::{self, LaneTotals};
+use super::{DetachedRuntime, Lane, downstream};
+use crate::engine::lane_totals;
 use crate::engine::sink_worker::SinkEnd;
 use crate::engine::tap::TapServer;
 use crate::engine::threads::ThreadLimitWatch;
@@ -61,7 +59,7 @@ pub(super) struct Supervisor<'a> {
     pub(super) sources: usize,
     /// Sink threads that have not ended.
     pub(super) sinks: usize,
-    pub(super) lanes: Vec<(JoinHandle<LaneTotals>, Arc<LaneRunner>)>,
+    pub(super) lanes: Vec<Lane>,
     pub(super) downstream_outcomes: downstream::Outcomes,
     pub(super) tap_server: Option<TapServer>,
     pub(super) shared: Arc<EngineState>,
@@ -144,11 +142,11 @@ impl Supervisor<'_> {
             outcome.merge(downstream);
         }
         shared.step_watch.log_warnings(Moment::End);
-        outcome.failed.append(&mut shared.sync_errors.lock().unwrap_or_else(PoisonError::into_inner));
+        outcome.failed.append(&mut shared.remains.sync_errors.lock().unwrap_or_else(PoisonError::into_inner));
         let unsaved = shared.save_failure.take().filter(|error| !outcome.failed.contains(error));
         outcome.failed.extend(unsaved);
-        outcome.dead_letters += shared.dead_letter_count.load(Ordering::Relaxed);
-        outcome.leftovers.append(&mut shared.spooled.lock().unwrap_or_else(PoisonError::into_inner));
+        outcome.dead_letters += shared.remains.dead_letter_count.load(Ordering::Relaxed);
+        outcome.leftovers.append(&mut shared.remains.spooled.lock().unwrap_or_else(PoisonError::into_inner));
         outcome.dead_letters_lost = outcome.dead_letters > 0 && shared.checkpointer.is_none();
         for (branch, counters) in shared.branches.iter().zip(&shared.counters) {
             // A file that cannot be written needs a person, even if its events are safe.
@@ -161,15 +159,16 @@ impl Supervisor<'_> {
             outcome.undelivered += outcome.branches.iter().map(|(_, c)| c.in_flight.get()).sum::<u64>();
             outcome.undelivered += shared.aggregates.lost_events();
             add_leftover_events(&mut outcome, shared);
-            outcome.leftovers.extend(shared.orphaned_spools.iter().cloned());
+            outcome.leftovers.extend(shared.remains.orphaned_spools.iter().cloned());
             outcome.leftovers.extend(self.steps.take_leftovers(shared));
             if outcome.is_final {
                 add_final_losses(&mut outcome, shared);
             }
         }
-        outcome.truncated = shared.progress.truncated.get() + shared.progress.read.truncated_lines.get();
-        outcome.unreadable = shared.progress.read.failed.get();
-        outcome.account = shared.progress.to_account();
+        outcome.truncated =
+            shared.options.progress.truncated.get() + shared.options.progress.read.truncated_lines.get();
+        outcome.unreadable = shared.options.progress.read.failed.get();
+        outcome.account = shared.options.progress.to_account();
         // Once the directory is unlocked, the socket belongs to the next run.
         drop(self.tap_server);
         if let Some(checkpointer) = &shared.checkpointer {
@@ -182,15 +181,17 @@ impl Supervisor<'_> {
         self.sources -= 1;
         let (cause, ends_run) = match result {
             Ok(()) => return health.set_failure(None),
-            Err(SourceEnd::Incomplete(error)) if !self.shared.once && self.sources > 0 => {
+            Err(SourceEnd::Incomplete(error))
+                if !self.shared.options.ends_by_itself() && self.sources > 0 =>
+            {
                 let failure = format!("source {}: {}", health.name(), error_chain(&error));
                 tracing::warn!("{failure}");
                 self.outcome.failed.push(failure);
-                self.shared.progress.read.failed.add(1);
+                self.shared.options.progress.read.failed.add(1);
                 return health.set_failure(None);
             }
             Err(SourceEnd::Incomplete(error)) => (error_chain(&error), false),
-            Err(SourceEnd::Failed(error)) => (error_chain(&error), !self.shared.once),
+            Err(SourceEnd::Failed(error)) => (error_chain(&error), !self.shared.options.ends_by_itself()),
             Err(SourceEnd::Panicked(text)) => (format!("panicked: {text}"), true),
         };
 
@@ -223,7 +224,7 @@ impl Supervisor<'_> {
 
     /// Advances a stop, and saves a checkpoint that is due.
     fn tick(&mut self) {
-        self.shared.progress.observe_sinks(Instant::now());
+        self.shared.options.progress.observe_sinks(Instant::now());
         if *self.stop.borrow() {
             self.steps.advance(&self.shared, self.sources > 0);
         }
@@ -257,14 +258,14 @@ fn add_final_losses(outcome: &mut RunOutcome, shared: &EngineState) {
         outcome.leftovers.push(Leftover::DeadLetters { events });
     }
 
-    for (sink, health) in shared.progress.sinks.get().into_iter().flatten() {
+    for (sink, health) in shared.options.progress.sinks.get().into_iter().flatten() {
         let events = health.spool_dropped.get();
         if events > 0 {
             outcome.leftovers.push(Leftover::Dropped { sink: sink.clone(), events });
         }
     }
 
-    let account = shared.progress.to_account();
+    let account = shared.options.progress.to_account();
     if account.has_losses() {
         let losses =
             account.losses.into_iter().filter(|loss| !matches!(loss.cause, LossCause::DeadLetters(_)));

@@ -262,11 +262,8 @@ pub fn run_until_stopped(plan: Plan, data_dir: &Path) -> RunOutcome {
 
 #[track_caller]
 fn run_with(plan: Plan, data_dir: Option<&Path>, stop: &watch::Sender<bool>) -> RunOutcome {
-    let options = engine::EngineOptions {
-        once: true,
-        data_dir: data_dir.map(Path::to_owned),
-        ..engine::EngineOptions::default()
-    };
+    let forwarding = engine::Forwarding { data_dir: data_dir.map(Path::to_owned), ..Default::default() };
+    let options = engine::EngineOptions::new(engine::Purpose::Forward(forwarding), engine::Extent::ToEnd);
     let outcome = engine::run(plan, options, stop).unwrap();
     for (name, counters) in &outcome.branches {
         assert_eq!(counters.unaccounted(), 0, "{name}: {counters:?}");

@@ -6,6 +6,8 @@ use std::sync::{Arc, Mutex};
 
 use serde_json::Value;
 
+use super::alerting::ALERTS_BRANCH;
+use super::{Branch, Plan};
 use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, Event, Schema};
 use crate::lexer::controls::escape_bytes;
@@ -13,7 +15,6 @@ use crate::metrics::{ExpositionFormat, MetricsSnapshot};
 use crate::output::metric_sink::MetricSink;
 use crate::output::network_sink::{NetworkSink, RequestFrame};
 use crate::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, SendError, Sink};
-use crate::plan::alerting::ALERTS_BRANCH;
 use crate::sinks::console::ConsoleStream;
 
 /// Prints to stdout what the wrapped sink would send.
@@ -27,8 +28,16 @@ enum DryRunFormat {
     Remote(Box<dyn NetworkSink>),
 }
 
-/// Wraps a sink so that it prints instead of sending. Summary sinks only print anyway and stay unchanged.
-pub(super) fn wrap(name: &str, sink: AnySink) -> AnySink {
+impl Plan {
+    /// Makes the sinks print what they would send. The run must get no data directory, so that it saves nothing.
+    pub fn print_instead_of_sending(&mut self) {
+        let printing = |branch: Branch| Branch { sink: wrap(&branch.name, branch.sink), ..branch };
+        self.branches = std::mem::take(&mut self.branches).into_iter().map(printing).collect();
+    }
+}
+
+/// Summary sinks only print anyway and stay unchanged.
+fn wrap(name: &str, sink: AnySink) -> AnySink {
     match sink {
         // It only passes counts to the monitor.
         sink if name == ALERTS_BRANCH => sink,
