@@ -25,13 +25,13 @@ use crate::alerts::evaluator::{Evaluator, EvaluatorState, LATENESS, Observations
 use crate::alerts::handoff::Parcel;
 use crate::alerts::notify::Notification;
 use crate::alerts::notify::{Notifier, SilenceStore, Simulation};
+use crate::alerts::pipeline::PlannedAlerts;
 use crate::alerts::settings::FailureAction;
 use crate::alerts::status::{MonitorFiles, MonitorStatus, monitor_dir};
 use crate::event::{Nanos, unix_now};
 use crate::metrics::self_metrics::{self, ObservedPipeline};
 use crate::net::worker::Worker;
 use crate::plan::Plan;
-use crate::plan::alerting::PlannedAlerts;
 use crate::platform::discovery::EngineChoice;
 use crate::platform::select::ResolvedSelection;
 use crate::sorting::IntoMap as _;
@@ -129,7 +129,7 @@ pub fn start(
     progress: &Arc<Progress>,
     options: &MonitorOptions<'_>,
 ) -> Result<Option<Worker>, MonitorError> {
-    let Some(alerts) = &plan.alerts else { return Ok(None) };
+    let Some(alerts) = PlannedAlerts::of(plan) else { return Ok(None) };
     let (effects, mut state) = Effects::open(alerts, &plan.name, options).map_err(MonitorError::Open)?;
     let selections =
         Option::<Vec<_>>::from_iter(plan.sources.iter().map(|source| Some(source.containers()?.1)));

@@ -1,13 +1,12 @@
 //! A pipeline, checked, typed and ready to run: the only thing the engine sees.
 
 mod aggregator_checks;
-pub mod alerting;
+pub mod alerts_section;
 pub mod build;
 mod dry_run;
 mod examples;
 pub mod explain;
 mod file_conflicts;
-pub mod file_kind;
 mod filebeat;
 pub mod files;
 pub mod hinted_input;
@@ -34,6 +33,7 @@ use crate::stages::watch::StepWatch;
 
 pub use build::{CheckOptions, CheckedPipeline};
 pub use file_conflicts::find_output_conflict;
+pub use filebeat::is_filebeat;
 pub use files::{LoadError, PipelineText};
 
 /// A pipeline that has passed every check.
@@ -50,8 +50,6 @@ pub struct Plan {
     pub branches: Vec<Branch>,
     /// Top-level settings from the file.
     pub run: RunSettings,
-    /// The alert rules, which the command evaluates beside the engine.
-    pub alerts: Option<alerting::PlannedAlerts>,
     /// The dashboard in the browser, which the command serves beside the engine.
     pub web: Option<web::PlannedWeb>,
     /// The steps of all stages, which the engine watches.

@@ -18,7 +18,7 @@ use crate::config::test_cases::{self, TestCase};
 use crate::config::validate::Validator;
 use crate::config::{Diags, Settings};
 use crate::engine::{self, EngineOptions, Extent, Forwarding, Purpose};
-use crate::plan::alerting::ALERTS_BRANCH;
+use crate::plan::alerts_section::ALERTS_BRANCH;
 use crate::plan::{CheckOptions, CheckedPipeline, PipelineText, Plan};
 use crate::stages::watch::{Moment, StepWatch};
 use crate::telemetry::error_chain;
@@ -34,25 +34,27 @@ mod script;
 /// Maximum number of tests in a file. Each one builds the plan again.
 const MAX_TESTS: usize = 500;
 
-/// Runs the tests of one file.
-pub(crate) fn run_file(document: &PipelineText) -> FileResult {
+/// Runs the tests of one file. `options` check the file, but each test has its own variables.
+pub(crate) fn run_file(document: &PipelineText, options: &CheckOptions<'_>) -> FileResult {
     let mut tests = Vec::new();
     let mut watches = Vec::new();
-    let outcome = read_tests(document).and_then(|nodes| {
-        nodes.iter().try_for_each(|node| run_test(document, node, &mut watches).map(|test| tests.push(test)))
+    let outcome = read_tests(document, options).and_then(|nodes| {
+        nodes
+            .iter()
+            .try_for_each(|node| run_test(document, node, options, &mut watches).map(|test| tests.push(test)))
     });
     StepWatch::log_for_all(&watches, Moment::End);
     FileResult { name: document.name.clone(), tests, invalid: outcome.err() }
 }
 
 /// Returns the validated entries of `tests:`. The rest of the file can be checked only with a test's variables.
-fn read_tests(document: &PipelineText) -> Result<Vec<Node>, Report> {
+fn read_tests(document: &PipelineText, options: &CheckOptions<'_>) -> Result<Vec<Node>, Report> {
     let (mut files, secrets, mut diags) = (SourceFiles::default(), Secrets::default(), Diags::default());
     files.add(&document.name, &document.folder, document.text.clone());
     let root = document::parse(&document.text, 0, &mut diags);
     let Some(mut section) = root.and_then(|root| root.get(test_cases::KEY).cloned()) else {
         // The key may be misspelt.
-        let report = Plan::build(document, &CheckOptions::default()).report;
+        let report = Plan::build(document, options).report;
         return if report.has_errors() { Err(report) } else { Ok(Vec::new()) };
     };
     let (schema, range) = (schemars::schema_for!(Vec<TestCase>).to_value(), section.range.clone());
@@ -71,10 +73,11 @@ fn read_tests(document: &PipelineText) -> Result<Vec<Node>, Report> {
 fn run_test(
     document: &PipelineText,
     node: &Node,
+    options: &CheckOptions<'_>,
     watches: &mut Vec<StepWatch>,
 ) -> Result<TestResult, Report> {
     let (started, settings) = (Instant::now(), Settings { node, dir: &document.folder });
-    let CheckedPipeline { plan, report, sources, .. } = build_plan(document, node);
+    let CheckedPipeline { plan, report, sources, .. } = build_plan(document, node, options);
     let Some(mut plan) = plan else { return Err(report) };
     plan.branches.retain(|branch| branch.name != ALERTS_BRANCH);
 
@@ -105,12 +108,15 @@ fn run_test(
 }
 
 /// Builds the plan with a test's variables. Without pushdown, the test can also check fields that no sink writes.
-fn build_plan(document: &PipelineText, test: &Node) -> CheckedPipeline {
+fn build_plan(document: &PipelineText, test: &Node, options: &CheckOptions<'_>) -> CheckedPipeline {
     let variables = |name: &str| match &test.get("variables")?.get(name)?.value {
         NodeValue::Text { text, .. } => Some(text.clone()),
         _ => None,
     };
-    let mut checked = Plan::build(document, &CheckOptions { variables: &variables, pushdown: false });
+    let mut checked = Plan::build(
+        document,
+        &CheckOptions { variables: &variables, pushdown: false, alerts: options.alerts },
+    );
     for finding in &mut checked.report.findings {
         if finding.label == crate::config::expand::UNSET_LABEL {
             finding.label = "tests ignore the environment".into();

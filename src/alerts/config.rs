@@ -24,6 +24,7 @@ use crate::config::source_files::SourceFiles;
 use crate::config::toggle::Toggle;
 use crate::config::validate::Validator;
 use crate::config::{Diags, Interval, Settings};
+use crate::event::server_id::DEFAULT_TEAM_LABEL;
 use crate::event::{DAY, MINUTE, Nanos, Schema, nanos};
 use crate::health::HealthSettings;
 use crate::health::thresholds::NotAnswering;
@@ -77,7 +78,7 @@ impl Default for AlertsConfig {
             defaults: Toggle::default(),
             tool_thresholds: Vec::new(),
             actions: None,
-            team_label: "team".to_owned(),
+            team_label: DEFAULT_TEAM_LABEL.to_owned(),
             web: None,
             host: None,
             forwarders: None,

@@ -12,10 +12,8 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
 use crate::activity::log_counts::LogCounts;
-use crate::event::{BoxFuture, Nanos};
+use crate::event::Nanos;
 use crate::metrics::MetricsSnapshot;
-use crate::output::SendError;
-use crate::output::metric_sink::MetricSink;
 
 /// The counts between two requests.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -42,7 +40,7 @@ pub(super) struct HandoffSlots {
     /// A parcel whose checkpoint is being written.
     pub sealed: Option<Parcel>,
     pub durable: Option<Parcel>,
-    metrics: Vec<Arc<MetricsSnapshot>>,
+    pub metrics: Vec<Arc<MetricsSnapshot>>,
 }
 
 impl Handoff {
@@ -82,24 +80,5 @@ impl Handoff {
     /// Returns the counts of a recording, once its pipeline has ended.
     pub fn take_recording(&self) -> LogCounts {
         self.lock().durable.take().unwrap_or_default().counts
-    }
-}
-
-/// The engine publishes to metric sinks when a checkpoint is durable.
-impl MetricSink for Arc<Handoff> {
-    fn open(&self) -> Result<(), SendError> {
-        Ok(())
-    }
-
-    fn publish(&self, _: Arc<MetricsSnapshot>) {
-        self.release_sealed();
-    }
-
-    fn observe(&self, all: &[Arc<MetricsSnapshot>]) {
-        self.lock().metrics = all.to_vec();
-    }
-
-    fn close(&self) -> BoxFuture<'_, Result<(), SendError>> {
-        Box::pin(async { Ok(()) })
     }
 }

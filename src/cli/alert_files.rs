@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 
 use super::{BAD_FILE, CommandError, USAGE, diagnostics, fail};
 use crate::alerts::config::{AlertsConfig, AlertsDocument, AlertsReader};
+use crate::alerts::pipeline::{parse_documents, read_documents};
 use crate::config::flag_sources::FlagSources;
 use crate::config::report::Report;
-use crate::plan::alerting::{parse_documents, read_documents};
 use crate::plan::files::{LoadError, read_file};
 use crate::plan::{CheckOptions, PipelineText, Plan};
 

@@ -12,9 +12,10 @@ use serde_json::{Value, json};
 use super::alert_files::AlertFiles;
 use super::diagnostics::print_report;
 use super::{BAD_FILE, CommandResult, FAILED, fail, rules_files};
-use crate::plan::file_kind::FileKind;
+use crate::alerts::file_kind::FileKind;
+use crate::alerts::pipeline::check_options;
 use crate::plan::files::read_files;
-use crate::plan::{CheckOptions, LoadError, Plan};
+use crate::plan::{LoadError, Plan};
 use crate::telemetry::error_chain;
 
 pub(super) mod inputs;
@@ -85,7 +86,7 @@ pub fn run(args: &CheckArgs, rules: &[PathBuf]) -> CommandResult {
     if !alerts.is_empty() {
         reports.push(AlertFiles::check_texts(&alerts)?);
     }
-    let mut all = Plan::build_all(&pipelines, &CheckOptions::default());
+    let mut all = Plan::build_all(&pipelines, &check_options());
 
     let (mut out, mut files) = (String::new(), Vec::new());
     let (mut failed, mut unreachable) = (false, false);

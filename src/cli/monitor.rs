@@ -19,6 +19,7 @@ use super::run_report::report_watcher;
 use super::signals::{self, RunSignal};
 use super::timeline::TimelineFormat;
 use super::{CommandError, CommandResult, FAILED, fail, in_background, required_data_dir, web};
+use crate::alerts::pipeline::PlannedAlerts;
 use crate::engine::{self, EngineOptions, Extent, Forwarding, Purpose};
 use crate::monitor::{self, MonitorOptions};
 use crate::net::tasks;
@@ -121,7 +122,7 @@ impl MonitorArgs {
             sources: vec![source],
             stages: SharedStages::default(),
         });
-        plan.add_alerts(config, false);
+        plan.branches.push(PlannedAlerts::new(config).to_branch(&plan, false));
         Ok(plan)
     }
 

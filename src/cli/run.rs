@@ -11,6 +11,7 @@ use super::{
     BAD_FILE, CommandError, CommandResult, DONE, UNDELIVERED, check, diagnostics, print_notice,
     required_data_dir,
 };
+use crate::alerts::pipeline::check_options;
 use crate::config::ListenAddress;
 use crate::config::source_files::SourceFile;
 use crate::plan::{self, CheckedPipeline, PipelineText, Plan};
@@ -152,7 +153,7 @@ pub fn run(args: &RunArgs) -> CommandResult {
         current = next.or_else(|error| {
             let Some(old) = previous.take() else { return Err(error) };
             error.recover("SIGHUP: the new file cannot be started; restoring the old one");
-            let again = old.iter().map(|document| Plan::build(document, &plan::CheckOptions::default()));
+            let again = old.iter().map(|document| Plan::build(document, &check_options()));
             let plans = require_valid(again)?;
             documents = old;
             starter.start(plans)
@@ -162,7 +163,7 @@ pub fn run(args: &RunArgs) -> CommandResult {
 
 /// Reads and checks pipeline files, and prints their diagnostics.
 fn load(files: &[PathBuf]) -> Result<(Vec<PipelineText>, Vec<Plan>), CommandError> {
-    let checked = Plan::load(files, &plan::CheckOptions::default())?;
+    let checked = Plan::load(files, &check_options())?;
     let mut documents = Vec::new();
     for file in checked.iter().filter_map(|one| one.report.files.all().first()) {
         if files.is_empty() {

@@ -9,13 +9,14 @@ use clap::Args;
 
 use super::locations::pipeline_dirs;
 use super::{CommandResult, DONE, existing_data_dir, fail, print, print_notice, usage};
+use crate::alerts::pipeline::check_options;
 use crate::checkpoint::data_dir::is_running;
 use crate::config::suggest;
 use crate::engine;
 use crate::engine::tap::protocol::{CONTROL, MAX_REQUEST_BYTES, TapReply, TapRequest, with_socket_path};
 use crate::lexer::controls::escape_bytes;
+use crate::plan::Plan;
 use crate::plan::files::read_file;
-use crate::plan::{CheckOptions, Plan};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -86,7 +87,7 @@ fn pipeline_name(given: &str, dir: &Path) -> String {
     }
 
     let Ok(document) = read_file(path) else { return given.to_owned() };
-    let checked = Plan::build(&document, &CheckOptions::default());
+    let checked = Plan::build(&document, &check_options());
     let name = checked.plan.and_then(|plan| engine::state_name(dir, &plan).ok());
     name.unwrap_or_else(|| checked.explain.name().to_owned())
 }

@@ -6,6 +6,7 @@ use clap::{Args, ValueEnum};
 
 use super::diagnostics::print_report;
 use super::{BAD_FILE, CommandResult, FAILED, print, print_notice};
+use crate::alerts::pipeline::check_options;
 use crate::plan::PipelineText;
 use crate::plan::files::read_files;
 use crate::test_runner;
@@ -56,7 +57,7 @@ pub fn run(args: &TestArgs) -> CommandResult {
 }
 
 fn run_file(document: &PipelineText) -> FileResult {
-    let file = test_runner::run_file(document);
+    let file = test_runner::run_file(document, &check_options());
     match &file.invalid {
         Some(report) => print_report(report),
         None if file.tests.is_empty() => {

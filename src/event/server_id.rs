@@ -4,6 +4,9 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+/// The container label that names a server's team, unless the settings name another.
+pub const DEFAULT_TEAM_LABEL: &str = "team";
+
 /// The labels of series and alerts that hold a server's host and namespace. An alert's `host` is the monitor's.
 pub const SCOPE_LABELS: [&str; 2] = ["engine", "namespace"];
 

@@ -4,6 +4,7 @@ use super::Thresholds;
 use super::thresholds::{ToolFailing, ToolThresholds};
 use crate::activity::counts::Service;
 use crate::activity::deployments::WindowRetention;
+use crate::event::server_id::DEFAULT_TEAM_LABEL;
 
 /// The settings of the rules.
 #[derive(Clone, Debug)]
@@ -27,7 +28,7 @@ impl Default for HealthSettings {
             limits,
             tool_thresholds: Vec::new(),
             targets: Vec::new(),
-            team_label: "team".to_owned(),
+            team_label: DEFAULT_TEAM_LABEL.to_owned(),
             shown,
         }
     }

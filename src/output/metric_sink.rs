@@ -12,7 +12,7 @@ use crate::metrics::MetricsSnapshot;
 use super::SendError;
 
 /// A sink that receives metrics.
-pub trait MetricSink: Send + Sync {
+pub trait MetricSink: std::any::Any + Send + Sync {
     /// The listen address, if any. Two sinks of a pipeline cannot share one.
     fn listen_address(&self) -> Option<SocketAddr> {
         None

@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::aggregator_checks;
-use super::alerting;
+use super::alerts_section::{AlertsSection, ReadAlerts};
 use super::examples;
 use super::explain::PlanExplanation;
 use super::file_conflicts;
@@ -18,7 +18,6 @@ use super::files::{LoadError, PipelineText, read_files};
 use super::owner::{Owner, StateClaim};
 use super::{Branch, Plan, PlannedSource, PlannedStage, RunSettings, StageInputs, stage_key};
 use super::{hinted_input, pushdown, routes, source_scope, web};
-use crate::alerts::config::AlertsReader;
 use crate::config::document::{self, Node, NodeValue};
 use crate::config::expand::{Secrets, VariableLookup, expand};
 use crate::config::flag_sources::FlagSources;
@@ -29,6 +28,7 @@ use crate::config::test_cases::excluding_tests;
 use crate::config::validate::Validator;
 use crate::config::{Diags, Settings, units};
 use crate::event::field::KNOWN;
+use crate::event::server_id::DEFAULT_TEAM_LABEL;
 use crate::event::{Field, Presence, Schema};
 use crate::expr;
 use crate::net::web_config::WebConfig;
@@ -68,11 +68,13 @@ pub struct CheckOptions<'a> {
     /// Whether to prefilter by required literals before parsing, and to skip unused fields. Tests disable it: the
     /// output is the same, only slower.
     pub pushdown: bool,
+    /// Reads `alerts:`. Without it, the plan forwards the same events and counts nothing for rules.
+    pub alerts: Option<ReadAlerts>,
 }
 
 impl Default for CheckOptions<'_> {
     fn default() -> Self {
-        CheckOptions { variables: &|name| std::env::var(name).ok(), pushdown: true }
+        CheckOptions { variables: &|name| std::env::var(name).ok(), pushdown: true, alerts: None }
     }
 }
 
@@ -253,22 +255,30 @@ impl BuildContext {
             let settings = shape.run.web.clone().unwrap_or_default();
             WebConfig::build(settings, &Settings { node, dir: folder }, builder.diags)
         });
-        if let Some(node) = &shape.alerts {
+        let mut team_label = DEFAULT_TEAM_LABEL.to_owned();
+        if let (Some(node), Some(read_alerts)) = (&shape.alerts, options.alerts) {
             let schema = builder.inputs[0].schemas[plan.stages.len()].clone();
-            let (files, secrets, variables) = (&mut files, &mut secrets, options.variables);
-            let mut reader = AlertsReader { files, secrets, diags: builder.diags, variables };
-            if let Some(mut config) =
-                alerting::read_section(node, shape.location_of("alerts"), folder, &plan, &schema, &mut reader)
-            {
-                web = web.or(config.web);
-                config.web = web.clone();
-                plan.add_alerts(config, false);
+            let section = AlertsSection {
+                node,
+                key: shape.location_of("alerts"),
+                dir: folder,
+                plan: &plan,
+                schema: &schema,
+                web: &mut web,
+                variables: options.variables,
+                files: &mut files,
+                secrets: &mut secrets,
+                diags: builder.diags,
+            };
+            if let Some(alerts) = read_alerts(section) {
+                plan.branches.push(alerts.branch);
+                team_label = alerts.team_label;
                 // The inputs of the branch's two stages and of its sink.
                 builder.inputs.push(StageInputs { schemas: vec![schema; 3] });
             }
         }
         plan.web = web.map(|config| web::build(config, &shape, folder, builder.diags));
-        web::mark_history(&mut plan);
+        web::mark_history(&mut plan, &team_label);
         let mut explain = PlanExplanation::default();
         // The page shows every event and field.
         let pushdown = match options.pushdown && plan.web.is_none() {
@@ -386,7 +396,6 @@ impl PlanBuilder<'_> {
             stages,
             branches,
             run,
-            alerts: None,
             web: None,
             watch: std::mem::take(&mut self.watch),
         }

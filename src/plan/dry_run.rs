@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 
 use serde_json::Value;
 
-use super::alerting::ALERTS_BRANCH;
+use super::alerts_section::ALERTS_BRANCH;
 use super::{Branch, Plan};
 use crate::config::{Diags, Settings};
 use crate::event::{BoxFuture, Event, Schema};

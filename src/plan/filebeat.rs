@@ -43,7 +43,7 @@ use tree::{MAX_VALUES, count_values, list, map, text};
 use variables::ReferenceScope;
 
 /// Whether a document is a Filebeat configuration.
-pub(super) fn is_filebeat(root: &Node) -> bool {
+pub fn is_filebeat(root: &Node) -> bool {
     let NodeValue::Map(entries) = &root.value else { return false };
     let has = |names: [&str; 2]| {
         entries.iter().any(|(key, ..)| key.split('.').next().is_some_and(|head| names.contains(&head)))

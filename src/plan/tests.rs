@@ -6,7 +6,7 @@ const TAIL: &str = "\nsinks: { out: { blackhole: {} } }\n";
 
 fn build(text: &str) -> CheckedPipeline {
     let variables = |name: &str| (name == "NEEDLE").then(|| "secretword".to_owned());
-    Plan::from_text("test.yaml", text, &CheckOptions { variables: &variables, pushdown: true })
+    Plan::from_text("test.yaml", text, &CheckOptions { variables: &variables, ..CheckOptions::default() })
 }
 
 fn build_valid(text: &str) -> CheckedPipeline {

@@ -56,13 +56,12 @@ pub(super) fn build(config: WebConfig, file: &PipelineFile, dir: &Path, diags: &
 }
 
 /// Tells the sink of `history` what its lines must keep.
-pub(super) fn mark_history(plan: &mut Plan) {
+pub(super) fn mark_history(plan: &mut Plan, team_label: &str) {
     let Some((name, _)) = plan.web.as_ref().and_then(|web| web.archive.as_ref()) else { return };
-    let alerts = plan.alerts.as_ref().map(|alerts| alerts.config.clone()).unwrap_or_default();
 
     for branch in plan.branches.iter_mut().filter(|branch| branch.name == *name) {
         if let AnySink::Sink(sink) = &mut branch.sink {
-            sink.serve_as_history(&alerts.team_label);
+            sink.serve_as_history(team_label);
         }
     }
 }

@@ -31,7 +31,7 @@ fn report(path: &Path) -> String {
         folder: path.parent().unwrap().to_owned(),
         text: std::fs::read_to_string(path).unwrap(),
     };
-    let checked = Plan::build(&document, &CheckOptions { variables: &variables, pushdown: true });
+    let checked = Plan::build(&document, &CheckOptions { variables: &variables, ..CheckOptions::default() });
     assert!(checked.plan.is_none() || !checked.report.has_errors());
     checked.report.to_text(ReportStyle::default())
 }

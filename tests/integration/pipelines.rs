@@ -591,7 +591,8 @@ fn no_pipeline_file_has_a_warning() {
         let text = std::fs::read_to_string(file(name)).unwrap();
         let document =
             PipelineText { name: name.to_string(), folder: file(name).parent().unwrap().into(), text };
-        let report = Plan::build(&document, &CheckOptions { variables: &|_| None, pushdown: true }).report;
+        let report =
+            Plan::build(&document, &CheckOptions { variables: &|_| None, ..CheckOptions::default() }).report;
         let findings = report.findings.iter().filter(|finding| finding.severity == Severity::Warning);
         assert_eq!(findings.map(|finding| &finding.message).collect::<Vec<_>>(), [""; 0], "{name}");
     }

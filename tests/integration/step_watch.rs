@@ -163,7 +163,7 @@ fn files_in(dir: &Path, ending: &str) -> Vec<std::path::PathBuf> {
 fn shipped_pipelines_warn_about_no_sample() {
     let options = CheckOptions {
         variables: &|name| name.ends_with("URL").then(|| "http://127.0.0.1:9".to_owned()),
-        pushdown: true,
+        ..CheckOptions::default()
     };
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let folders = files_in(&root.join("fixtures/samples"), "");

@@ -8,6 +8,8 @@ use serde_json::json;
 use crate::activity::log_counts::LogCounts;
 use crate::alerts::backtest::{self, BacktestEntry};
 use crate::alerts::config::{AlertsConfig, AlertsDocument};
+use crate::alerts::file_kind::FileKind;
+use crate::alerts::pipeline::PlannedAlerts;
 use crate::cli::alert_files::AlertFiles;
 use crate::cli::inputs::{InputFlags, InputReader};
 use crate::cli::timeline::{Timeline, TimelineFormat};
@@ -16,7 +18,6 @@ use crate::engine::exit_code::FinalAccount;
 use crate::event::time_resolution::DefaultZone;
 use crate::event::unix_now;
 use crate::lexer::json::members;
-use crate::plan::file_kind::FileKind;
 use crate::plan::files::read_file;
 use crate::reading::arguments::Subject;
 use crate::stages::field_for_key;
@@ -134,11 +135,11 @@ fn read_recording(
     let request = input.request("alerts", &input.arguments(Subject::Files), period)?;
     let request = request.within(period).reads_all_parts().reads_fields(config.record_fields());
     let mut read = input.check(request.sink("unused", json!({ "blackhole": {} })))?;
-    read.plan.branches.clear();
-    let handoff = read.plan.add_alerts(config.clone(), true).handoff;
+    let alerts = PlannedAlerts::new(config.clone());
+    read.plan.branches = vec![alerts.to_branch(&read.plan, true)];
     let (_, account) = InputReader::new()?.read(input, read)?;
 
-    let recording = handoff.take_recording();
+    let recording = alerts.handoff.take_recording();
     if recording.dropped > 0 {
         return Err(fail("the recording has too many windows and groups; export a shorter period"));
     }

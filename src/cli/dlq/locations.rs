@@ -7,9 +7,10 @@ use clap::Args;
 
 use super::super::locations::pipeline_dirs;
 use super::super::{BAD_FILE, CommandError, diagnostics, existing_data_dir, fail, print_notice};
+use crate::alerts::pipeline::check_options;
 use crate::engine;
 use crate::output::dead_letter::files;
-use crate::plan::{CheckOptions, CheckedPipeline, Plan};
+use crate::plan::{CheckedPipeline, Plan};
 use crate::telemetry::error_chain;
 
 #[derive(Clone, Debug, Args)]
@@ -80,7 +81,7 @@ pub(super) fn directories(scope: &DlqScope) -> Result<Vec<DlqDirectory>, Command
 
 /// Loads the pipelines in these files.
 pub(super) fn load(files: &[PathBuf]) -> Result<Vec<Plan>, CommandError> {
-    let checked = Plan::load(files, &CheckOptions::default())
+    let checked = Plan::load(files, &check_options())
         .map_err(|error| CommandError::new(BAD_FILE, [error_chain(&error)]))?;
     let each = |one: CheckedPipeline| {
         diagnostics::print_report(&one.report);

@@ -8,6 +8,7 @@ use std::thread::JoinHandle;
 
 use tokio::sync::watch;
 
+use crate::alerts::pipeline::PlannedAlerts;
 use crate::cli::signals::RunSignal;
 use crate::cli::timeline::TimelineFormat;
 use crate::cli::{CommandError, DONE, fail, print_notice, progress, web};
@@ -200,7 +201,7 @@ impl PipelineStarter<'_> {
 
     /// Starts a monitor for each pipeline that has `alerts:`.
     fn start_monitors(&self, pipelines: &[Pipeline]) -> Result<Vec<Worker>, CommandError> {
-        if self.args.once && pipelines.iter().any(|one| one.plan.alerts.is_some()) {
+        if self.args.once && pipelines.iter().any(|one| PlannedAlerts::of(&one.plan).is_some()) {
             print_notice("--once evaluates no alerts; `mcpp alerts test` runs rules over existing logs");
             return Ok(Vec::new());
         }

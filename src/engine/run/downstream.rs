@@ -86,7 +86,6 @@ pub(super) fn split_downstream(
             stages: Vec::new(),
             branches: vec![Branch { late_of: None, ..branch }],
             run: RunSettings { memory: MEMORY_BUDGET, lanes: Some(1), ..settings.clone() },
-            alerts: None,
             web: None,
             // The upstream run reports on these stages too.
             watch: StepWatch::default(),

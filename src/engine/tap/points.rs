@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use crate::config::suggest;
 use crate::event::Schema;
 use crate::output::AnySink;
-use crate::plan::alerting::ALERTS_BRANCH;
+use crate::plan::alerts_section::ALERTS_BRANCH;
 use crate::plan::{Plan, PlannedStage};
 
 /// The key of the records before any stage.

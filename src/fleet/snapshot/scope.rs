@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::alerts::alert::Alert;
+use crate::alerts::pipeline::PlannedAlerts;
 use crate::event::{Nanos, time};
 use crate::health::HealthSettings;
 use crate::plan::Plan;
@@ -71,7 +72,7 @@ impl FleetScope {
                 }),
             }
         }
-        let alerts = plan.alerts.as_ref().map(|alerts| alerts.config.clone()).unwrap_or_default();
+        let alerts = PlannedAlerts::of(plan).map(|alerts| alerts.config.clone()).unwrap_or_default();
         FleetScope {
             engines,
             selections,

@@ -1,9 +1,8 @@
 //! Tells mcpp's files apart by their top-level keys.
 
-use super::PipelineText;
-use super::filebeat::is_filebeat;
-use crate::alerts::config::AlertsDocument;
+use super::config::AlertsDocument;
 use crate::config::{Diags, document};
+use crate::plan::{PipelineText, is_filebeat};
 
 /// The keys that only a pipeline file has.
 const PIPELINE_KEYS: [&str; 4] = ["sources", "stages", "sinks", "tests"];

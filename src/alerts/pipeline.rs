@@ -1,29 +1,29 @@
 //! Loads alerts files, and adds the branch that counts events for their rules to a plan.
 
-use std::ops::Range;
+use std::any::Any;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::PipelineText;
-use super::files::{LoadError, read_file};
-use super::{Branch, Plan, PlannedStage};
-use crate::alerts::config::{AlertsConfig, AlertsDocument, AlertsReader};
-use crate::alerts::handoff::Handoff;
-use crate::alerts::log_counter::LogCounter;
+use super::config::{AlertsConfig, AlertsDocument, AlertsReader};
+use super::handoff::Handoff;
+use super::log_counter::LogCounter;
 use crate::config::document::{Node, NodeValue};
 use crate::event::server_id::SCOPE_LABELS;
-use crate::event::{Field, Schema};
-use crate::output::AnySink;
+use crate::event::{BoxFuture, Field};
+use crate::metrics::MetricsSnapshot;
 use crate::output::delivery::DeliverySettings;
+use crate::output::metric_sink::MetricSink;
+use crate::output::{AnySink, SendError};
+use crate::plan::alerts_section::{ALERTS_BRANCH, AlertsBranch, AlertsSection};
+use crate::plan::files::{LoadError, read_file};
+use crate::plan::{Branch, CheckOptions, PipelineText, Plan, PlannedStage};
 use crate::stages::{Stage, redact};
 use crate::telemetry::error_chain;
 
-/// The name of the branch. No sink in a file can have it.
-pub const ALERTS_BRANCH: &str = "@alerts";
 /// The file of notification settings that is read without being named.
 const NOTIFY_FILE: &str = "alert-config.json";
 
-/// The rules of a plan, and the source of their log counts.
+/// The rules of a plan, and the source of their log counts. It is the sink of the counting branch.
 #[derive(Clone)]
 pub struct PlannedAlerts {
     /// Rules, actions and receivers.
@@ -32,19 +32,31 @@ pub struct PlannedAlerts {
     pub handoff: Arc<Handoff>,
 }
 
-impl Plan {
-    /// Adds the counting branch, which needs every event. It masks secrets first, because messages quote log lines.
-    pub fn add_alerts(&mut self, config: AlertsConfig, is_recording: bool) -> PlannedAlerts {
-        let handoff = Arc::<Handoff>::default();
-        let counter = LogCounter::new(&config, handoff.clone(), is_recording);
-        let schema = self.stages.last().map(|last| last.schema.clone()).unwrap_or_default();
+impl PlannedAlerts {
+    /// The alerts of a plan, if it has the counting branch.
+    pub fn of(plan: &Plan) -> Option<&PlannedAlerts> {
+        plan.branches.iter().find_map(|branch| match &branch.sink {
+            AnySink::Metrics(sink) => (sink.as_ref() as &dyn Any).downcast_ref(),
+            _ => None,
+        })
+    }
+
+    /// Rules that have no counts yet.
+    pub fn new(config: AlertsConfig) -> PlannedAlerts {
+        PlannedAlerts { config: Arc::new(config), handoff: Arc::default() }
+    }
+
+    /// The counting branch for a plan, which needs every event. It masks secrets first, because messages quote log lines.
+    pub fn to_branch(&self, plan: &Plan, is_recording: bool) -> Branch {
+        let counter = LogCounter::new(&self.config, self.handoff.clone(), is_recording);
+        let schema = plan.stages.last().map(|last| last.schema.clone()).unwrap_or_default();
         let planned = |kind, stage| PlannedStage {
             kind,
             key: format!("{ALERTS_BRANCH}/{kind}"),
             stage,
             schema: schema.clone(),
         };
-        self.branches.push(Branch {
+        Branch {
             name: ALERTS_BRANCH.to_owned(),
             kind: "alerts",
             stages: vec![planned(redact::KIND.name, redact::with_defaults())],
@@ -53,10 +65,33 @@ impl Plan {
             late_of: None,
             delivery: DeliverySettings::default(),
             spool: None,
-            sink: AnySink::Metrics(Box::new(handoff.clone())),
-        });
-        self.alerts.insert(PlannedAlerts { config: Arc::new(config), handoff }).clone()
+            sink: AnySink::Metrics(Box::new(self.clone())),
+        }
     }
+}
+
+/// The engine publishes to metric sinks when a checkpoint is durable.
+impl MetricSink for PlannedAlerts {
+    fn open(&self) -> Result<(), SendError> {
+        Ok(())
+    }
+
+    fn publish(&self, _: Arc<MetricsSnapshot>) {
+        self.handoff.release_sealed();
+    }
+
+    fn observe(&self, all: &[Arc<MetricsSnapshot>]) {
+        self.handoff.lock().metrics = all.to_vec();
+    }
+
+    fn close(&self) -> BoxFuture<'_, Result<(), SendError>> {
+        Box::pin(async { Ok(()) })
+    }
+}
+
+/// The options that check a whole pipeline file, with its `alerts:`.
+pub fn check_options() -> CheckOptions<'static> {
+    CheckOptions { alerts: Some(read_section), ..CheckOptions::default() }
 }
 
 /// Parses files. Unless one of them has notification settings, adds the `alert-config.json` beside them or in `dir`.
@@ -88,15 +123,10 @@ pub fn parse_documents(
     Ok(documents)
 }
 
-/// Reads the value of `alerts:` in a pipeline file. Returns `None` if it names an unreadable file.
-pub(super) fn read_section(
-    node: &Node,
-    key: Range<usize>,
-    dir: &Path,
-    plan: &Plan,
-    schema: &Schema,
-    reader: &mut AlertsReader<'_>,
-) -> Option<AlertsConfig> {
+fn read_section(section: AlertsSection<'_>) -> Option<AlertsBranch> {
+    let AlertsSection { node, key, dir, plan, schema, web, variables, files, secrets, diags } = section;
+    let reader = &mut AlertsReader { files, secrets, diags, variables };
+
     let as_path = |node: &Node| match &node.value {
         NodeValue::Text { text, .. } => Some(dir.join(text)),
         _ => None,
@@ -130,7 +160,7 @@ pub(super) fn read_section(
     let scope = Vec::from_iter(
         SCOPE_LABELS.into_iter().zip(is_used).filter_map(|(name, is_used)| is_used.then_some(name)),
     );
-    let config = reader.build_with(documents, schema, &derived, &scope);
+    let mut config = reader.build_with(documents, schema, &derived, &scope);
     if config.needs_containers() && plan.sources.iter().all(|planned| planned.containers().is_none()) {
         let message = "actions and rules about `mcp_deployment_` metrics can never apply";
         reader.diags.warning(
@@ -144,5 +174,9 @@ pub(super) fn read_section(
         let help = Some("add the stages `parse: auto` and `extract: tools`".into());
         reader.diags.warning(key, "the rules about tools see no calls", "no stage extracts them", help);
     }
-    Some(config)
+
+    *web = web.take().or(config.web.take());
+    config.web.clone_from(web);
+    let team_label = config.team_label.clone();
+    Some(AlertsBranch { branch: PlannedAlerts::new(config).to_branch(plan, false), team_label })
 }
