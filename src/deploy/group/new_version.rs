@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::adoption::{find_adopted, find_left_behind};
 use super::haproxy::ServerAddress;
@@ -93,6 +93,65 @@ pub(in crate::deploy) fn check_transport(server: &ContainerSpec) -> Result<(), D
     ))
 }
 
+/// What runs under a group's name before the new version.
+struct Present {
+    /// The settings of the live version.
+    version: Option<(ContainerSpec, Holdings)>,
+    /// Where clients reach it.
+    address: Option<ServerAddress>,
+    /// The containers whose data and addresses the new replicas take over.
+    predecessors: Vec<Predecessor>,
+    notes: Vec<String>,
+}
+
+/// The balancer's address: the present one, as far as the user's `request` names no other.
+fn next_address(
+    present: Option<ServerAddress>,
+    request: &DeployRequest,
+    server: &ContainerSpec,
+) -> ServerAddress {
+    let of_server = server.ports.iter().take(1).cloned().collect();
+    let Some(mut address) = present else {
+        return ServerAddress { ports: of_server, networks: Vec::new() };
+    };
+
+    match (request.port, &request.address) {
+        (None, None) => {}
+        // The server moves to another port on each of its interfaces.
+        (Some(port), None) if !address.ports.is_empty() => {
+            address.ports.iter_mut().for_each(|own| own.host_port = port);
+            address.ports.dedup();
+        }
+        _ => address.ports = of_server,
+    }
+    address
+}
+
+/// The balancer finds a replica by its name, so both must be in a network that resolves names.
+fn join_balancer_network(server: &mut ContainerSpec, balancer: &ServerAddress) {
+    let is_balancers = |name: &str| balancer.networks.iter().any(|network| network.name == name);
+    let shares_network = server.networks.iter().any(|own| own.has_dns() && is_balancers(&own.name));
+    if !shares_network && let Some(network) = balancer.networks.first() {
+        server.join(&network.name);
+    }
+}
+
+/// Refuses a colour whose name a container outside the group has.
+fn check_colour_is_free(
+    wanted: &GroupRequest,
+    group: Option<&Group>,
+    all: &[Deployment],
+) -> Result<(), DeployError> {
+    let Strategy::Colour(colour) = &wanted.strategy else { return Ok(()) };
+    let is_member = |one: &Deployment| group.is_some() && one.group() == Some(&wanted.name);
+    if all.iter().any(|one| one.name == *colour && !is_member(one)) {
+        return Err(DeployError::refused(format!(
+            "a container {colour} exists; run `mcpp stop --remove {colour}`"
+        )));
+    }
+    Ok(())
+}
+
 impl Deployer {
     /// Plans a new version for `group`, or for a new group.
     pub async fn plan_version(
@@ -102,93 +161,54 @@ impl Deployer {
         group: Option<&Group>,
     ) -> Result<Rollout, DeployError> {
         let all = self.client.containers(false).await?;
-        let name = &wanted.name;
         let mut rollout = Rollout::begin(request, wanted, group, &all)?;
-        let mut notes = Vec::new();
-
-        // After the removal of its balancer, a group's newest revision stands for the live one.
-        let orphan = all
-            .iter()
-            .filter(|one| one.group() == Some(name))
-            .max_by_key(|one| (one.revision(), !one.is_standby()));
-        let (live, address, predecessors) = match (&rollout.adopted, group) {
-            (Some(container), _) => {
-                let (spec, address) =
-                    self.read_adopted(container, request, wanted.on_loss, &mut notes).await?;
-                let holdings = split(spec.clone()).1;
-                (Some(spec), Some(address), vec![Predecessor { container: container.clone(), holdings }])
-            }
-            (None, Some(group)) => {
-                let ContainerSpec { ports, networks, .. } = self.copy_of(&group.balancer).await?;
-                let source = rollout.after.live.and_then(|revision| group.source_of(revision));
-                let predecessors = self.predecessors(&group.live_sources()).await?;
-                (self.spec_of_any(source).await?, Some(ServerAddress { ports, networks }), predecessors)
-            }
-            (None, None) => {
-                (self.spec_of_any(orphan).await?, None, self.predecessors(orphan.as_slice()).await?)
-            }
-        };
-        let live = live.map(split);
-        let previous = match live.clone() {
+        let present = self.read_present(&rollout, request, wanted, group, &all).await?;
+        let previous = match present.version.clone() {
             Some((spec, holdings)) => Some(self.previous_version(spec, holdings).await?),
             None => None,
         };
 
-        let (named_port, has_address) = (request.port, request.address.is_some());
-        let keeps_ports = address.is_some() && named_port.is_none() && !has_address;
-        let mut request = rollout.to_replica_request(request, address.as_ref());
-        request.previous = previous.clone().filter(|_| wanted.inherits);
-        rollout.changes = self.plan_deployment(&request).await?;
-        rollout.changes.notes.extend(notes);
-
+        // The server.
+        let mut replica_request = rollout.to_replica_request(request, present.address.as_ref());
+        replica_request.previous = if wanted.inherits { previous.clone() } else { None };
+        rollout.changes = self.plan_deployment(&replica_request).await?;
+        rollout.changes.notes.extend(present.notes);
         let mut server = rollout.changes.containers.remove(0);
         check_transport(&server)?;
-        let mut address = address.unwrap_or_default();
-        if let Some(port) = named_port.filter(|_| !has_address && !address.ports.is_empty()) {
-            address.ports.iter_mut().for_each(|own| own.host_port = port);
-            address.ports.dedup();
-        } else if !keeps_ports {
-            address.ports = server.ports.iter().take(1).cloned().collect();
-        }
-        let mut named = server.networks.iter().filter(|own| own.has_dns());
-        if named.all(|own| address.networks.iter().all(|other| other.name != own.name)) {
-            address.networks.iter().take(1).for_each(|network| server.join(&network.name));
-        }
+
+        let address = next_address(present.address, request, &server);
+        join_balancer_network(&mut server, &address);
         let image = image::describe(&self.client, &server.image.reference).await?.unwrap_or_default();
         server.image.id = image["Id"].as_str().map(str::to_owned);
-        rollout
-            .changes
-            .notes
-            .extend(previous.iter().flat_map(|old| old.compare(&server, image.get("Config"))));
-
-        if rollout.adopted.is_some() && !address.networks.is_empty() {
-            rollout.after.adopted_port = live.as_ref().and_then(|(old, _)| Some(old.endpoint()?.0));
+        if let Some(previous) = &previous {
+            rollout.changes.notes.extend(previous.compare(&server, image.get("Config")));
         }
-        let balancer =
-            haproxy::container_at(address, name, &request.template_name, &wanted.balancer_image, &server);
-        let is_stopped =
-            group.is_some_and(|group| !group.balancer.has_processes() && !has_running_replica(name, &all));
-        let is_same = self.spec_of_any(group.map(|group| &group.balancer)).await?.is_some_and(|old| {
-            let keeps_path = !matches!(wanted.strategy, Strategy::Rolling { .. })
-                || old.labels.get(probe::LABEL) == balancer.labels.get(probe::LABEL);
-            old.ports == balancer.ports && keeps_path
-        });
-        if rollout.after.live.is_none() || is_stopped || !is_same {
+
+        // The balancer. It takes over an adopted container's port, on which the neighbours in its networks call it.
+        let adopted = if rollout.adopted.is_some() { present.version } else { None };
+        if rollout.adopted.is_some() && !address.networks.is_empty() {
+            rollout.after.adopted_port = adopted.as_ref().and_then(|(old, _)| Some(old.endpoint()?.0));
+        }
+        let balancer = haproxy::container_at(
+            address,
+            &wanted.name,
+            &request.template_name,
+            &wanted.balancer_image,
+            &server,
+        );
+        let keeps_balancer = match group {
+            Some(group) => self.can_keep_balancer(group, &balancer, wanted, &all).await?,
+            None => false,
+        };
+        if rollout.after.live.is_none() || !keeps_balancer {
             self.plan_balancer(&mut rollout, balancer, request.may_pull).await?;
         }
 
-        if let Some((old, holdings)) = live.filter(|_| rollout.adopted.is_some()) {
+        // The replicas.
+        if let Some((old, holdings)) = adopted {
             rollout.adopt(self.with_same_build(old).await?, holdings, &wanted.strategy)?;
         }
-        if let Strategy::Colour(colour) = &wanted.strategy
-            && let Some(other) =
-                all.iter().find(|one| one.name == *colour && (group.is_none() || one.group() != Some(name)))
-        {
-            let name = &other.name;
-            return Err(DeployError::refused(format!(
-                "a container {name} exists; run `mcpp stop --remove {name}`"
-            )));
-        }
+        check_colour_is_free(wanted, group, &all)?;
         if rollout.has_live_replica() && matches!(wanted.strategy, Strategy::Rolling { .. }) {
             rollout.watch = wanted.watch;
         }
@@ -197,24 +217,80 @@ impl Deployer {
         rollout.add_version(server.clone(), &wanted.strategy)?;
 
         if !rollout.changes.containers.is_empty() {
-            let GroupRequest { inherits, on_loss, .. } = *wanted;
-            self.pass_on(
-                &mut rollout,
-                Succession { predecessors, server: &server, standby: None, inherits, on_loss },
-            )
-            .await?;
+            let succession = Succession {
+                predecessors: present.predecessors,
+                server: &server,
+                standby: None,
+                inherits: wanted.inherits,
+                on_loss: wanted.on_loss,
+            };
+            self.pass_on(&mut rollout, succession).await?;
         }
-        if let Some(replica) = rollout.changes.containers.iter().rfind(|spec| spec.labels.contains_key(SLOT))
-        {
-            let own = object(&image["Config"]["Volumes"])
-                .into_iter()
-                .filter(|(path, _)| replica.mount_at(path).is_none());
-            let notes = own.map(|(path, _)| {
-                format!("{path} starts empty in each replica; share data with --volumes NAME:{path}")
-            });
-            rollout.changes.notes.extend(notes);
-        }
+        rollout.note_unshared_volumes(&image);
         Ok(rollout)
+    }
+
+    /// Reads what the new version follows: an adopted container, the group's live revision, or the replicas of a removed balancer.
+    async fn read_present(
+        &self,
+        rollout: &Rollout,
+        request: &DeployRequest,
+        wanted: &GroupRequest,
+        group: Option<&Group>,
+        all: &[Deployment],
+    ) -> Result<Present, DeployError> {
+        let mut notes = Vec::new();
+        if let Some(container) = &rollout.adopted {
+            let (spec, address) = self.read_adopted(container, request, wanted.on_loss, &mut notes).await?;
+            let (spec, holdings) = split(spec);
+            let predecessors = vec![Predecessor { container: container.clone(), holdings: holdings.clone() }];
+            return Ok(Present {
+                version: Some((spec, holdings)),
+                address: Some(address),
+                predecessors,
+                notes,
+            });
+        }
+
+        if let Some(group) = group {
+            let ContainerSpec { ports, networks, .. } = self.copy_of(&group.balancer).await?;
+            let predecessors = self.predecessors(&group.live_sources()).await?;
+            let source = rollout.after.live.and_then(|revision| group.source_of(revision));
+            let version = self.spec_of_any(source).await?.map(split);
+            return Ok(Present {
+                version,
+                address: Some(ServerAddress { ports, networks }),
+                predecessors,
+                notes,
+            });
+        }
+
+        // After the removal of its balancer, a group's newest revision stands for the live one.
+        let members = all.iter().filter(|one| one.group() == Some(&wanted.name));
+        let newest = members.max_by_key(|one| (one.revision(), !one.is_standby()));
+        let version = self.spec_of_any(newest).await?.map(split);
+        Ok(Present {
+            version,
+            address: None,
+            predecessors: self.predecessors(newest.as_slice()).await?,
+            notes,
+        })
+    }
+
+    /// Whether the group's balancer already does what `new` would.
+    async fn can_keep_balancer(
+        &self,
+        group: &Group,
+        new: &ContainerSpec,
+        wanted: &GroupRequest,
+        all: &[Deployment],
+    ) -> Result<bool, DeployError> {
+        let old = self.spec_of(&group.balancer).await?;
+        let is_stopped = !group.balancer.has_processes() && !has_running_replica(&wanted.name, all);
+        // A colour or a canary runs beside the live version, whose path stays.
+        let changes_path = matches!(wanted.strategy, Strategy::Rolling { .. })
+            && old.labels.get(probe::LABEL) != new.labels.get(probe::LABEL);
+        Ok(!is_stopped && !changes_path && old.ports == new.ports)
     }
 
     async fn spec_of_any(
@@ -316,6 +392,21 @@ impl Rollout {
         rollout.left_behind = find_left_behind(request, name, all);
         rollout.left_behind.retain(|one| rollout.adopted.as_ref().is_none_or(|adopted| adopted.id != one.id));
         Ok(rollout)
+    }
+
+    /// Names the volumes of the `image` that each new replica gets for itself.
+    fn note_unshared_volumes(&mut self, image: &Value) {
+        let Some(replica) = self.changes.containers.iter().rfind(|spec| spec.labels.contains_key(SLOT))
+        else {
+            return;
+        };
+        for (path, _) in object(&image["Config"]["Volumes"]) {
+            if replica.mount_at(&path).is_none() {
+                let note =
+                    format!("{path} starts empty in each replica; share data with --volumes NAME:{path}");
+                self.changes.notes.push(note);
+            }
+        }
     }
 
     /// The request for one replica, at the present `address` as far as the user has named no other.
