@@ -30,6 +30,9 @@ pub const OVERLAP: usize = 4096;
 /// The bytes at the end of a line's part that may belong to an escape or a colour code.
 const SPLIT_REACH: usize = 64;
 
+/// The journal's key for a message. It exports one that is not printable as a list of bytes, in which no word shows.
+const JOURNAL_KEY: &[u8] = b"MESSAGE";
+
 /// How a log has the parts of a line that the container engine has split.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LineParts {
@@ -71,9 +74,12 @@ impl BlockSearch {
 
         let mut is_disguised = false;
         let mut has_byte_list = false;
-        let mut inspect = |at: usize| match block[at] {
-            b'M' => has_byte_list |= starts_byte_list(&block[at..]),
-            _ => is_disguised |= self.disguises.is_at_start_of(&block[at..]),
+        let mut inspect = |at: usize| {
+            if block[at] == JOURNAL_KEY[0] {
+                has_byte_list |= starts_byte_list(&block[at..]);
+            } else {
+                is_disguised |= self.disguises.is_at_start_of(&block[at..]);
+            }
         };
         dispatch!(Level::new(), simd => for_each_suspect(simd, block, self.disguises.has_common_escape(), &mut inspect));
         has_byte_list || is_disguised && self.has_word(&reveal(block))
@@ -146,30 +152,43 @@ fn ends_whole_text(text: &[u8]) -> bool {
     matches!(text, [.., before, b'\\', b'n', b'"'] if *before != b'\\')
 }
 
-/// Calls `visit` with each offset at which a disguise or a list of bytes may start.
+/// Calls `visit` with each offset at which a disguise or a list of bytes may start. It looks at two bytes, or at an
+/// escape's last two digits, and leaves the exact test to `visit`.
 #[inline(always)]
 fn for_each_suspect<S: Simd>(simd: S, text: &[u8], with_common_escapes: bool, visit: &mut impl FnMut(usize)) {
+    const WIDTH: usize = 64;
+    const ESCAPE_LEN: usize = r"\u003c".len();
+    // The first bytes in UTF-8 of the `ASCII_VARIANTS`. Arrows and box drawings share the Kelvin sign's first one.
+    const LONG_S: u8 = "\u{17f}".as_bytes()[0];
+    const KELVIN: &[u8] = "\u{212a}".as_bytes();
+
     let mut at = 0;
-    while let Some(bytes) = text[at..].first_chunk::<69>() {
-        let first = u8x64::from_slice(simd, &bytes[..64]);
-        let second = u8x64::from_slice(simd, &bytes[1..65]);
-        let mut unicode = second.simd_eq(b'u');
+    while let Some(bytes) = text[at..].first_chunk::<{ WIDTH + ESCAPE_LEN - 1 }>() {
+        let first = u8x64::from_slice(simd, &bytes[..WIDTH]);
+        let second = u8x64::from_slice(simd, &bytes[1..][..WIDTH]);
+
+        let mut is_unicode_escape = second.simd_eq(b'u');
         if !with_common_escapes {
-            let high = u8x64::from_slice(simd, &bytes[4..68]);
-            let low = u8x64::from_slice(simd, &bytes[5..]);
-            unicode &= high.simd_ne(b'0') & (high.simd_ne(b'3') | low.simd_ne(b'c') & low.simd_ne(b'e'));
+            // Docker's logs are full of `\u000X` for tabs, and of `\u003c` and `\u003e` for angle brackets.
+            let third_digit = u8x64::from_slice(simd, &bytes[4..][..WIDTH]);
+            let last_digit = u8x64::from_slice(simd, &bytes[5..]);
+            let is_no_control = third_digit.simd_ne(b'0');
+            let is_no_bracket =
+                third_digit.simd_ne(b'3') | (last_digit.simd_ne(b'c') & last_digit.simd_ne(b'e'));
+            is_unicode_escape &= is_no_control & is_no_bracket;
         }
 
-        let escapes = first.simd_eq(b'\\') & (unicode | second.simd_eq(b'/'));
-        let ascii_variants = first.simd_eq(0xc5) | first.simd_eq(0xe2) & second.simd_eq(0x84);
-        let mut suspects =
-            (escapes | ascii_variants | first.simd_eq(ESC) | first.simd_eq(b'M') & second.simd_eq(b'E'))
-                .to_bitmask();
+        let escapes = first.simd_eq(b'\\') & (is_unicode_escape | second.simd_eq(b'/'));
+        let colours = first.simd_eq(ESC);
+        let ascii_variants = first.simd_eq(LONG_S) | (first.simd_eq(KELVIN[0]) & second.simd_eq(KELVIN[1]));
+        let journal_keys = first.simd_eq(JOURNAL_KEY[0]) & second.simd_eq(JOURNAL_KEY[1]);
+
+        let mut suspects = (escapes | colours | ascii_variants | journal_keys).to_bitmask();
         while suspects != 0 {
             visit(at + suspects.trailing_zeros() as usize);
             suspects &= suspects - 1;
         }
-        at += 64;
+        at += WIDTH;
     }
     (at..text.len()).for_each(visit);
 }
@@ -239,7 +258,8 @@ impl Disguises {
 
 /// Whether a text starts with the journal's key for the message, and a list as its value.
 fn starts_byte_list(text: &[u8]) -> bool {
-    let after_key = text.strip_prefix(b"MESSAGE").and_then(|rest| skip_backslashes(rest).strip_prefix(b"\""));
+    let after_key =
+        text.strip_prefix(JOURNAL_KEY).and_then(|rest| skip_backslashes(rest).strip_prefix(b"\""));
     let value = after_key.and_then(|rest| rest.trim_ascii_start().strip_prefix(b":"));
     value.is_some_and(|value| value.trim_ascii_start().starts_with(b"["))
 }
