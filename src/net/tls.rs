@@ -250,6 +250,17 @@ fn explain_certificate(error: &CertificateError, names: TlsSettingNames) -> Opti
     })
 }
 
+/// A short description of common connection errors.
+pub fn describe_io_error(cause: &io::Error, tls: TlsSettingNames) -> String {
+    match cause.kind() {
+        io::ErrorKind::NotFound => "no such socket".to_owned(),
+        io::ErrorKind::PermissionDenied => "permission denied".to_owned(),
+        io::ErrorKind::ConnectionRefused => "connection refused".to_owned(),
+        io::ErrorKind::TimedOut => "connection timed out".to_owned(),
+        _ => explain(cause, tls).unwrap_or_else(|| cause.to_string()),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Duration;

@@ -35,9 +35,8 @@ use super::address::Address;
 use super::api_types::{ApiError, SystemInfo, VersionInfo};
 
 use connect::Dialer;
-pub(super) use connect::tls_config;
 pub use error::ClientError;
-pub(crate) use error::{ENGINE_TLS, describe_io_error};
+pub(crate) use error::ENGINE_TLS;
 pub use exec::{Exec, Shell};
 
 /// Oldest supported API version.

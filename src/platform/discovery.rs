@@ -355,7 +355,7 @@ fn describe_failure(address: &Address, error: &ClientError) -> FailedCandidate {
     };
     match error {
         ClientError::Unreachable { cause, .. } => {
-            let why = super::client::describe_io_error(cause, super::client::ENGINE_TLS);
+            let why = crate::net::tls::describe_io_error(cause, super::client::ENGINE_TLS);
             let advice = match cause.kind() {
                 std::io::ErrorKind::PermissionDenied if podman => {
                     "systemctl --user start podman.socket (the user's own Podman), or run mcpp as root"

@@ -31,10 +31,9 @@ use crate::event::tool_calls::STATELESS_REVISION;
 use crate::lexer::json_repair::parse_leniently;
 use crate::lexer::sse::{EventParser, EventPart};
 use crate::net::tasks;
+use crate::net::tls::{NO_SETTINGS, ServerVerifier, describe_io_error};
 use crate::sorting::{IntoMap as _, SharedSort as _};
 
-use super::address::TlsFiles;
-use super::client::{describe_io_error, tls_config};
 use super::lenient;
 use super::tunnel::Tunnel;
 use answer_check::{Delivery, Expectation, OutputSchema, Verdict, Violation};
@@ -366,8 +365,7 @@ impl McpError {
 
     /// Whether the connection failed without an answer from the address, so that there may be no route to it.
     pub(super) fn may_lack_route(&self) -> bool {
-        let refusal =
-            describe_io_error(&io::ErrorKind::ConnectionRefused.into(), crate::net::tls::NO_SETTINGS);
+        let refusal = describe_io_error(&io::ErrorKind::ConnectionRefused.into(), NO_SETTINGS);
         matches!(self, McpError::Unreachable(why) if *why != refusal)
     }
 
@@ -388,7 +386,9 @@ fn nearby() -> reqwest::ClientBuilder {
 }
 
 fn build_client(builder: reqwest::ClientBuilder) -> Result<Client, McpError> {
-    let tls = tls_config(&TlsFiles::default()).map_err(McpError::Unreachable)?;
+    let mut verifier = ServerVerifier::default();
+    verifier.trust_system();
+    let tls = verifier.into_config().with_no_client_auth();
     let built = builder
         .http1_only()
         // Servers close idle connections within seconds, and a connection serves only one MCP session.
@@ -878,7 +878,7 @@ fn invalid_response(why: impl std::fmt::Display) -> McpError {
 fn connection_error(error: reqwest::Error) -> McpError {
     let cause = http_defaults::root_cause(&error);
     McpError::Unreachable(match cause.downcast_ref::<io::Error>() {
-        Some(cause) => describe_io_error(cause, crate::net::tls::NO_SETTINGS),
+        Some(cause) => describe_io_error(cause, NO_SETTINGS),
         None => cause.to_string(),
     })
 }

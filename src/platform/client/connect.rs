@@ -99,7 +99,7 @@ async fn tcp(host: &str, port: u16) -> io::Result<TcpStream> {
 }
 
 /// Builds the TLS config from the trust roots and the client certificate.
-pub(in crate::platform) fn tls_config(files: &TlsFiles) -> Result<ClientConfig, String> {
+fn tls_config(files: &TlsFiles) -> Result<ClientConfig, String> {
     let mut verifier = ServerVerifier::default();
     match &files.ca {
         Some(path) => {

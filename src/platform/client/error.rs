@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::ApiVersion;
-use crate::net::tls::{TlsSettingNames, explain};
+use crate::net::tls::{TlsSettingNames, describe_io_error, explain};
 use crate::telemetry::error_chain;
 
 /// The settings that remedies for TLS errors name.
@@ -187,16 +187,5 @@ impl ClientError {
             ClientError::Rejected { status, .. } => *status >= 500 || *status == 429,
             _ => false,
         }
-    }
-}
-
-/// A short description of common connection errors.
-pub(crate) fn describe_io_error(cause: &io::Error, tls: TlsSettingNames) -> String {
-    match cause.kind() {
-        io::ErrorKind::NotFound => "no such socket".to_owned(),
-        io::ErrorKind::PermissionDenied => "permission denied".to_owned(),
-        io::ErrorKind::ConnectionRefused => "connection refused".to_owned(),
-        io::ErrorKind::TimedOut => "connection timed out".to_owned(),
-        _ => explain(cause, tls).unwrap_or_else(|| cause.to_string()),
     }
 }
