@@ -6,8 +6,8 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
 
-const LAUNCHER: &str = "src/platform/bundle/launcher.c";
-const LOADER_VARIABLES: &str = "src/platform/bundle/loader_variables.c";
+const LAUNCHER: &str = "src/mcp/bundle/launcher.c";
+const LOADER_VARIABLES: &str = "src/mcp/bundle/loader_variables.c";
 
 /// Without a C library, the compiler must emit no calls of its functions.
 const FREESTANDING: &[&str] =

@@ -3,8 +3,8 @@
 #![allow(missing_docs, reason = "criterion's macros generate undocumented functions")]
 
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
-use mcpp::stages::extract::prefilter::built_in_literals;
-use mcpp::stages::parse::LiteralFilter;
+use mcpp::pipeline::stages::extract::prefilter::built_in_literals;
+use mcpp::pipeline::stages::parse::LiteralFilter;
 
 mod lane;
 

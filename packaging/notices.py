@@ -102,7 +102,7 @@ def notices() -> Iterator[tuple[str, str]]:
             yield f"{title}: {name}", path.read_text(encoding="utf-8")
 
     version = json.loads((ROOT / "web/package.json").read_text(encoding="utf-8"))["dependencies"]["uplot"]
-    page = (ROOT / "src/analyze/html/page.html").read_text(encoding="utf-8")
+    page = (ROOT / "src/bin/mcpp/analyze/html/page.html").read_text(encoding="utf-8")
     start = page.index("The MIT License")
     yield f"uPlot {version} (MIT), in the HTML report: LICENSE", page[start : page.index("*/", start)]
 

@@ -8,46 +8,27 @@ use std::sync::LazyLock;
 
 use regex::Regex;
 
-/// The top-level modules by layer. A module imports only from later layers.
-const LAYERS: &[&[&str]] = &[
-    &["cli"],
-    &["tui", "web"],
-    &["analyze", "benchmark", "exporter", "monitor", "test_runner"],
-    &["trends"],
-    &["fleet"],
-    &["alerts", "coverage", "engine_watch", "reading"],
-    &["engine"],
-    &["plan"],
-    &["sources", "stages", "sinks"],
-    &["expr", "input"],
-    &["output"],
-    &["deploy", "health", "relay"],
-    &["activity"],
-    &["checkpoint", "masking", "metrics", "platform", "text"],
-    &["grammar", "net", "skipping"],
-    &["event", "config"],
-    &["lexer", "self_container", "sorting", "telemetry", "wording"],
-];
-
-/// The modules beside the pipeline, each with the lowest module that may import it.
-const BESIDE: [(&str, &str); 3] = [("deploy", "trends"), ("health", "alerts"), ("relay", "cli")];
+/// The wings of the library, then those of the binary. Each imports only from earlier ones.
+const WINGS: [&str; 10] =
+    ["base", "mcp", "containers", "pipeline", "read", "deploy", "watch", "analyze", "dashboard", "cli"];
 
 /// The grammar of log headers is recursive: a format may embed another one.
-const RECURSIVE: &str = "grammar::formats";
+const RECURSIVE: &str = "pipeline::grammar::formats";
 
 /// These modules are deterministic, so they must not use clocks, files or sockets.
 const PURE: &[&str] = &[
-    "stages",
-    "expr",
-    "activity",
-    "health",
-    "coverage",
-    "grammar",
-    "masking",
-    "skipping",
-    "event/time_resolution",
-    "sources/kubernetes/cursor",
-    "sources/kubernetes/run_",
+    "base/event/time_resolution",
+    "base/masking",
+    "base/requirement",
+    "mcp/calls",
+    "pipeline/expr",
+    "pipeline/grammar",
+    "pipeline/skipping",
+    "pipeline/sources/kubernetes/cursor",
+    "pipeline/sources/kubernetes/run_",
+    "pipeline/stages",
+    "watch/doctor",
+    "watch/health",
 ];
 
 const IMPURE_NAMES: &[&str] = &[
@@ -106,12 +87,12 @@ fn untracked() -> Vec<PathBuf> {
     String::from_utf8_lossy(&names).split_terminator('\0').map(|name| root().join(name)).collect()
 }
 
-/// The Rust files of `src/` with their relative paths, except test files.
+/// The Rust files of `src/` with their paths from their crate's root, except test files.
 fn sources() -> Vec<(String, String)> {
     let src = root().join("src");
     files(&src)
         .into_iter()
-        .map(|path| (path.strip_prefix(&src).unwrap().to_string_lossy().into_owned(), path))
+        .map(|path| (path.strip_prefix(&src).unwrap().to_string_lossy().replace("bin/mcpp/", ""), path))
         .filter(|(name, _)| {
             name.ends_with(".rs")
                 && !name.ends_with("tests.rs")
@@ -158,8 +139,9 @@ fn paths(code: &str) -> Vec<ModulePath> {
 
 /// The modules that each module imports from. A name imported through a parent counts for the module that defines it.
 fn imports() -> BTreeMap<ModulePath, BTreeSet<ModulePath>> {
-    let module =
-        |file: &str| -> ModulePath { file.trim_end_matches(".rs").split('/').map(str::to_owned).collect() };
+    let module = |file: &str| -> ModulePath {
+        file.trim_end_matches(".rs").trim_end_matches("/mod").split('/').map(str::to_owned).collect()
+    };
     let all: BTreeMap<_, _> =
         sources().iter().map(|(file, text)| (module(file), paths(&code(text)))).collect();
     // The module that a path leads to, and the item named in it.
@@ -167,7 +149,7 @@ fn imports() -> BTreeMap<ModulePath, BTreeSet<ModulePath>> {
         let mut at = from.clone();
         for segment in path {
             match segment.as_str() {
-                "crate" => at.clear(),
+                "crate" | "mcpp" => at.clear(),
                 "super" => drop(at.pop()),
                 "self" => {}
                 _ => {
@@ -199,9 +181,16 @@ fn imports() -> BTreeMap<ModulePath, BTreeSet<ModulePath>> {
 
 /// The imports between sibling modules, each including its submodules. A module and its own parts may use each other.
 static SIBLING_IMPORTS: LazyLock<BTreeSet<(String, String)>> = LazyLock::new(|| {
+    // The code that sources or sinks share is below all kinds, so it counts as a sibling of their folders.
+    let lift = |module: &ModulePath| -> ModulePath {
+        let path = module.join("/").replace("sources/shared", "sources-shared");
+        path.replace("sinks/shared", "sinks-shared").split('/').map(str::to_owned).collect()
+    };
+
     let mut edges = BTreeSet::new();
     for (from, targets) in imports() {
-        for to in targets {
+        let from = lift(&from);
+        for to in targets.iter().filter(|to| !to.is_empty()).map(lift) {
             if let Some(fork) = from.iter().zip(&to).position(|(a, b)| a != b) {
                 edges.insert((from[..=fork].join("::"), to[..=fork].join("::")));
             }
@@ -212,17 +201,13 @@ static SIBLING_IMPORTS: LazyLock<BTreeSet<(String, String)>> = LazyLock::new(|| 
 
 #[test]
 fn modules_import_only_from_lower_layers() {
-    let layer = |name: &str| {
-        LAYERS.iter().position(|layer| layer.contains(&name)).unwrap_or_else(|| panic!("{name} has no layer"))
-    };
-    let may_import = |from: &str, to: &str| match BESIDE.iter().find(|(name, _)| *name == to) {
-        Some((_, lowest)) => layer(from) <= layer(lowest),
-        None => layer(from) < layer(to),
+    let rank = |name: &str| {
+        WINGS.iter().position(|wing| *wing == name).unwrap_or_else(|| panic!("{name} is in no wing"))
     };
 
     let mut edges = SIBLING_IMPORTS.clone();
-    assert!(edges.contains(&("stages".into(), "event".into())), "the scan finds nothing");
-    edges.retain(|(from, to)| !from.contains("::") && !may_import(from, to));
+    assert!(edges.contains(&("watch".into(), "base".into())), "the scan finds nothing");
+    edges.retain(|(from, to)| !from.contains("::") && rank(from) < rank(to));
     assert_eq!(edges, BTreeSet::new());
 }
 
@@ -275,11 +260,11 @@ const PRINTING: &[&str] = &[
     "cli/progress.rs",
     "cli/status/live_screen.rs",
     "cli/tap.rs",
-    "output/dead_letter.rs",
-    "plan/dry_run.rs",
-    "sinks/blackhole.rs",
-    "telemetry/follow_status.rs",
-    "tui/screen.rs",
+    "pipeline/sinks/shared/dead_letter.rs",
+    "pipeline/plan/dry_run.rs",
+    "pipeline/sinks/blackhole.rs",
+    "base/telemetry/follow_status.rs",
+    "dashboard/terminal/screen.rs",
 ];
 
 #[test]
@@ -299,7 +284,7 @@ fn only_one_file_names_the_yaml_parser() {
         .into_iter()
         .filter(|(_, text)| code(text).contains("saphyr_parser"))
         .map(|(name, _)| name)
-        .filter(|name| !name.starts_with("config/document"))
+        .filter(|name| !name.starts_with("base/config/document"))
         .collect();
     assert_eq!(users, Vec::<String>::new());
 }
@@ -319,9 +304,9 @@ fn declared(directory: &str) -> BTreeSet<String> {
 #[test]
 fn every_kind_has_its_file_and_every_file_of_a_kind_is_listed() {
     let lists: [(&str, Vec<&str>); 3] = [
-        ("sources", mcpp::sources::KINDS.iter().map(|kind| kind.name).collect()),
-        ("stages", mcpp::stages::KINDS.iter().map(|kind| kind.name).collect()),
-        ("sinks", mcpp::sinks::KINDS.iter().map(|kind| kind.name).collect()),
+        ("pipeline/sources", mcpp::pipeline::sources::KINDS.iter().map(|kind| kind.name).collect()),
+        ("pipeline/stages", mcpp::pipeline::stages::KINDS.iter().map(|kind| kind.name).collect()),
+        ("pipeline/sinks", mcpp::pipeline::sinks::KINDS.iter().map(|kind| kind.name).collect()),
     ];
     for (directory, listed) in lists {
         let names: BTreeSet<String> = listed.iter().map(|name| (*name).to_owned()).collect();

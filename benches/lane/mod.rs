@@ -3,15 +3,15 @@
 
 use std::sync::Arc;
 
-use mcpp::event::{
+use mcpp::base::event::{
     Batch, Buffer, DynStageState, Event, Identity, Nanos, Origin, PartitionId, SECOND, SharedOrigin, Text,
     time,
 };
-use mcpp::input::DynDecoder;
-use mcpp::input::decode::{DEFAULT_LINE_LIMIT, sniff};
-use mcpp::output::{AnySink, Chunk};
-use mcpp::plan::{CheckOptions, Plan};
-use mcpp::stages::Stage;
+use mcpp::pipeline::plan::{CheckOptions, Plan};
+use mcpp::pipeline::sinks::shared::{AnySink, Chunk};
+use mcpp::pipeline::sources::shared::DynDecoder;
+use mcpp::pipeline::sources::shared::decode::{DEFAULT_LINE_LIMIT, sniff};
+use mcpp::pipeline::stages::Stage;
 
 /// Batch size in bytes, as in the engine.
 const BATCH: usize = 256 * 1024;

@@ -2,10 +2,12 @@
 //!
 //! An input is the choice of a decoder, the choice of batch boundaries, and the bytes.
 
-use mcpp::input::DynDecoder;
-use mcpp::input::decode::{DEFAULT_LINE_LIMIT, DockerStream, Framing, StreamPositions, sniff};
-use mcpp::net::otlp::Signal;
-use mcpp::sources::otlp;
+use mcpp::base::net::otlp::Signal;
+use mcpp::pipeline::sources::otlp;
+use mcpp::pipeline::sources::shared::DynDecoder;
+use mcpp::pipeline::sources::shared::decode::{
+    DEFAULT_LINE_LIMIT, DockerStream, Framing, StreamPositions, sniff,
+};
 
 use super::{events, fixtures};
 

@@ -1,10 +1,10 @@
 //! Runs bytes through a decoder and stages to NDJSON, as a lane does.
 
-use mcpp::event::{Batch, Event, Identity};
-use mcpp::input::DynDecoder;
-use mcpp::input::decode::testing::{for_each_batch, saved};
-use mcpp::stages::{Stage, testing};
-use mcpp::text::ndjson;
+use mcpp::base::event::{Batch, Event, Identity};
+use mcpp::base::text::ndjson;
+use mcpp::pipeline::sources::shared::DynDecoder;
+use mcpp::pipeline::sources::shared::decode::testing::{for_each_batch, saved};
+use mcpp::pipeline::stages::{Stage, testing};
 use serde_json::value::RawValue;
 
 /// The events of `bytes`, read in batches of about `step` bytes. The stages' states are saved and restored after the
@@ -61,6 +61,7 @@ pub fn assert_json_line(line: &str) {
     let members: std::collections::HashMap<String, &RawValue> =
         serde_json::from_str(line).unwrap_or_else(|error| panic!("{error}: {line}"));
     let mut count = 0;
-    mcpp::event::json::members(line.as_bytes(), |_| count += 1).unwrap_or_else(|| panic!("refused: {line}"));
+    mcpp::base::event::json::members(line.as_bytes(), |_| count += 1)
+        .unwrap_or_else(|| panic!("refused: {line}"));
     assert_eq!(members.len(), count, "a key is repeated: {line}");
 }

@@ -2,10 +2,10 @@
 //!
 //! An input is an expression on the first line, and the log to evaluate it on.
 
-use mcpp::event::{Value, json};
-use mcpp::expr::functions::FUNCTIONS;
-use mcpp::expr::{EvalScratch, Expr, ExprError, ValueExpr};
-use mcpp::stages::testing;
+use mcpp::base::event::{Value, json};
+use mcpp::pipeline::expr::functions::FUNCTIONS;
+use mcpp::pipeline::expr::{EvalScratch, Expr, ExprError, ValueExpr};
+use mcpp::pipeline::stages::testing;
 
 use super::{fixtures, parse_extract};
 
@@ -30,7 +30,7 @@ pub fn check(input: &[u8]) {
         assert_located(condition.check_missing(None, &schema));
         assert_located(value.check(&schema).1);
         _ = condition
-            .requirement(mcpp::expr::Upstream { schema: &schema, stage_literals: &|_| None })
+            .requirement(mcpp::pipeline::expr::Upstream { schema: &schema, stage_literals: &|_| None })
             .to_literals();
     }
 

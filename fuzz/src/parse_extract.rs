@@ -4,12 +4,12 @@
 
 use std::sync::LazyLock;
 
-use mcpp::event::time::TimeWriter;
-use mcpp::event::{MINUTE, SECOND};
-use mcpp::input::decode::{DEFAULT_LINE_LIMIT, Framing};
-use mcpp::stages::Stage;
-use mcpp::stages::extract::Extract;
-use mcpp::stages::parse::Parse;
+use mcpp::base::event::time::TimeWriter;
+use mcpp::base::event::{MINUTE, SECOND};
+use mcpp::pipeline::sources::shared::decode::{DEFAULT_LINE_LIMIT, Framing};
+use mcpp::pipeline::stages::Stage;
+use mcpp::pipeline::stages::extract::Extract;
+use mcpp::pipeline::stages::parse::Parse;
 use serde_json::json;
 
 use super::{events, fixtures};

@@ -7,11 +7,11 @@ use std::io;
 use std::sync::mpsc::{self, Receiver};
 use std::time::{Duration, Instant};
 
-use mcpp::relay::LogOptions;
-use mcpp::relay::call_log::{CallLog, Transport};
-use mcpp::relay::call_table::{CallTable, Channel};
-use mcpp::relay::log_queue::{ATOMIC_WRITE, LogQueue};
-use mcpp::relay::scanner::{Message, Scanner};
+use mcpp::mcp::relay::LogOptions;
+use mcpp::mcp::relay::call_log::{CallLog, Transport};
+use mcpp::mcp::relay::call_table::{CallTable, Channel};
+use mcpp::mcp::relay::log_queue::{ATOMIC_WRITE, LogQueue};
+use mcpp::mcp::relay::scanner::{Message, Scanner};
 use serde_json::Value;
 
 use super::{events, fixtures};

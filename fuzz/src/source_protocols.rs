@@ -2,7 +2,7 @@
 //!
 //! An input is the length of a read, and the bytes that each parser gets.
 
-use mcpp::sources::{beats, journald, syslog};
+use mcpp::pipeline::sources::{beats, journald, syslog};
 
 /// Events are valid JSON, and do not depend on where reads end.
 pub fn check(input: &[u8]) {

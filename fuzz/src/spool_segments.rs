@@ -7,10 +7,10 @@ use std::fs;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use mcpp::event::EventKey;
-use mcpp::output::delivery::SpoolSettings;
-use mcpp::output::delivery::spool::{AppendResult, Spool};
-use mcpp::output::{Chunk, Frame};
+use mcpp::base::event::EventKey;
+use mcpp::pipeline::sinks::shared::delivery::SpoolSettings;
+use mcpp::pipeline::sinks::shared::delivery::spool::{AppendResult, Spool};
+use mcpp::pipeline::sinks::shared::{Chunk, Frame};
 
 use super::fixtures;
 

@@ -210,8 +210,9 @@ const LISTENERS: [(&str, &str); 6] = [
 #[test]
 #[ignore = "needs docker, beats, journal"]
 fn every_break_of_every_kind_is_shown_and_ends_with_its_repair() {
-    let sources = mcpp::sources::KINDS.iter().map(|kind| ("source", kind.name, sources::breaks(kind.name)));
-    let sinks = mcpp::sinks::KINDS.iter().map(|kind| ("sink", kind.name, sinks::breaks(kind.name)));
+    let sources =
+        mcpp::pipeline::sources::KINDS.iter().map(|kind| ("source", kind.name, sources::breaks(kind.name)));
+    let sinks = mcpp::pipeline::sinks::KINDS.iter().map(|kind| ("sink", kind.name, sinks::breaks(kind.name)));
 
     std::thread::scope(|scope| {
         for (role, kind, (breaks, new_rig)) in sources.chain(sinks) {

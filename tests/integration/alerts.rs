@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
-use mcpp::event::{Nanos, SECOND, time, unix_now};
+use mcpp::base::event::{Nanos, SECOND, time, unix_now};
 use serde_json::{Value, json};
 
 use crate::harness::{append, mcpp, test_dir, wait_until, write_file};

@@ -4,8 +4,8 @@
 
 use std::path::{Path, PathBuf};
 
-use mcpp::config::report::ReportStyle;
-use mcpp::plan::{CheckOptions, PipelineText, Plan};
+use mcpp::base::config::report::ReportStyle;
+use mcpp::pipeline::plan::{CheckOptions, PipelineText, Plan};
 
 use crate::harness::isolated;
 

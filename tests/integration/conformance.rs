@@ -112,7 +112,8 @@ const OTHER_KINDS: [&str; 6] =
 
 /// The entries for all of mcpp's network sinks.
 fn kinds() -> impl Iterator<Item = &'static Kind> {
-    let names = mcpp::sinks::KINDS.iter().map(|kind| kind.name).filter(|name| !OTHER_KINDS.contains(name));
+    let names =
+        mcpp::pipeline::sinks::KINDS.iter().map(|kind| kind.name).filter(|name| !OTHER_KINDS.contains(name));
     names.flat_map(|name| {
         let entries = Vec::from_iter(KINDS.iter().filter(|kind| kind.name.split(' ').next() == Some(name)));
         assert!(!entries.is_empty(), "the sink `{name}` needs an entry in KINDS");

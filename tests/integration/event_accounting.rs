@@ -7,10 +7,10 @@ use crate::harness::mock_pipeline::{
     self, Script, SinkMode, Step, batches, branch_counters, messages, recording_branch,
 };
 use crate::harness::scrape;
-use mcpp::input::{RunMode, Shutdown, Source, SourceError, SourceSender};
-use mcpp::metrics::ExpositionFormat;
-use mcpp::metrics::self_metrics::{self, ObservedPipeline};
-use mcpp::telemetry::{BranchCounters, BranchSnapshot, Counter, Progress};
+use mcpp::base::metrics::ExpositionFormat;
+use mcpp::base::metrics::self_metrics::{self, ObservedPipeline};
+use mcpp::base::telemetry::{BranchCounters, BranchSnapshot, Counter, Progress};
+use mcpp::pipeline::sources::shared::{RunMode, Shutdown, Source, SourceError, SourceSender};
 use proptest::prelude::*;
 
 const PIPELINE: &str = "\
@@ -48,7 +48,7 @@ fn text(lines: u64) -> String {
     text
 }
 
-fn plan(steps: Vec<Vec<Step>>, ends: bool) -> mcpp::plan::Plan {
+fn plan(steps: Vec<Vec<Step>>, ends: bool) -> mcpp::pipeline::plan::Plan {
     mock_pipeline::plan(PIPELINE, Script { partitions: steps, ends })
 }
 
@@ -212,7 +212,7 @@ enum Fault {
 struct Faulty(Script, Fault);
 
 impl Source for Faulty {
-    fn schema(&self) -> mcpp::event::Schema {
+    fn schema(&self) -> mcpp::base::event::Schema {
         self.0.schema()
     }
 
@@ -225,7 +225,7 @@ impl Source for Faulty {
         emit: SourceSender,
         mode: RunMode,
         shutdown: Shutdown,
-    ) -> mcpp::event::BoxFuture<'static, Result<(), SourceError>> {
+    ) -> mcpp::base::event::BoxFuture<'static, Result<(), SourceError>> {
         let Faulty(script, fault) = *self;
         Box::pin(async move {
             // A hanging source keeps its sender open.

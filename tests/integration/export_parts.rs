@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::sync::{Arc, Mutex};
 
-use mcpp::config::{Diags, Settings};
-use mcpp::engine::{self, EngineOptions, Extent, Forwarding, Purpose, Reading};
-use mcpp::event::reducer::{AnyAggregate, Reducer};
-use mcpp::event::{Batch, Event, EventId, RowFlags, Schema};
-use mcpp::output::{SendError, SummarySink};
-use mcpp::reading::LogRequest;
-use mcpp::text::ndjson;
+use mcpp::base::config::{Diags, Settings};
+use mcpp::base::event::reducer::{AnyAggregate, Reducer};
+use mcpp::base::event::{Batch, Event, EventId, RowFlags, Schema};
+use mcpp::base::text::ndjson;
+use mcpp::pipeline::engine::{self, EngineOptions, Extent, Forwarding, Purpose, Reading};
+use mcpp::pipeline::sinks::shared::{SendError, SummarySink};
+use mcpp::read::LogRequest;
 use serde_json::json;
 use tokio::sync::watch;
 

@@ -11,7 +11,7 @@ use crate::harness::mock_engine::{MockEngine, Reply};
 use crate::harness::mock_server::{HttpReply, MockServer};
 use crate::harness::scrape::{get, port};
 use crate::harness::{mcp, mcpp, services, test_dir, wait_for, wait_until, write_file};
-use mcpp::metrics::catalog::{CONTAINERS, HOST, INTERNAL, MetricInfo, RELAYS, TOOLS};
+use mcpp::base::metrics::catalog::{CONTAINERS, HOST, INTERNAL, MetricInfo, RELAYS, TOOLS};
 use serde_json::{Value, json};
 
 const HEAD: &[u8] = b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n";

@@ -1,9 +1,9 @@
-//! Checks that `docs/reference/fields.md` matches the table in `event/field.rs`.
+//! Checks that `docs/reference/fields.md` matches the table in `base/event/field.rs`.
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
 
-use mcpp::event::field::{ALIASES, KNOWN};
+use mcpp::base::event::field::{ALIASES, KNOWN};
 use serde_json::{Value as Json, json};
 
 use crate::harness::isolated;

@@ -5,12 +5,12 @@
 use std::fmt::Write;
 use std::fs;
 
-use mcpp::config::{Interval, Size};
-use mcpp::metrics::catalog::{CONTAINERS, HOST, INTERNAL, MetricInfo, RELAYS, TOOLS};
-use mcpp::metrics::unit_of;
-use mcpp::output::AnySink;
-use mcpp::plan::{CheckOptions, Plan, reference};
-use mcpp::stages::extract::program_catalog;
+use mcpp::base::config::{Interval, Size};
+use mcpp::base::metrics::catalog::{CONTAINERS, HOST, INTERNAL, MetricInfo, RELAYS, TOOLS};
+use mcpp::base::metrics::unit_of;
+use mcpp::pipeline::plan::{CheckOptions, Plan, reference};
+use mcpp::pipeline::sinks::shared::AnySink;
+use mcpp::pipeline::stages::extract::program_catalog;
 
 use crate::harness;
 
@@ -246,7 +246,7 @@ fn manual_expressions_are_valid() {
     for block in page.split("```text\n").skip(1) {
         for line in block.split("```").next().unwrap().lines().filter(|line| line.starts_with("> ")) {
             count += 1;
-            let found = mcpp::expr::Expr::parse(&line[2..]);
+            let found = mcpp::pipeline::expr::Expr::parse(&line[2..]);
             assert!(found.is_ok(), "{line}: {found:?}");
         }
     }

@@ -225,17 +225,17 @@ fn a_partly_read_log_that_is_being_compressed_is_read_once() {
     // The rotated log has gone into a compressor, which has written half of its output.
     let packed = gzip(&text(0..20_000));
     let (first, second) = packed.split_at(packed.len() / 2);
-    append(&run.path("a.log.1.gz"), first);
+    append(run.path("a.log.1.gz"), first);
     std::fs::remove_file(&run.input).unwrap();
     append(&run.input, text(20_000..20_010));
     let process = run.command().start();
     // The file keeps changing while its first half is read.
     let mut rest = second.iter();
     wait_until("lines of the first half", || {
-        append(&run.path("a.log.1.gz"), [*rest.next().unwrap()]);
+        append(run.path("a.log.1.gz"), [*rest.next().unwrap()]);
         run.path("out.ndjson").metadata().unwrap().len() > 1 << 18
     });
-    append(&run.path("a.log.1.gz"), rest.as_slice());
+    append(run.path("a.log.1.gz"), rest.as_slice());
     run.wait_for(20_010);
     process.stop().assert_code(0).assert_no_warnings();
 }

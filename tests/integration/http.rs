@@ -266,7 +266,7 @@ fn mutual_tls_server() -> MockServer {
     };
     let mut roots = rustls::RootCertStore::empty();
     all("ca.pem").into_iter().for_each(|one| roots.add(one).unwrap());
-    let provider = Arc::new(mcpp::config::http_defaults::crypto_provider());
+    let provider = Arc::new(mcpp::base::config::http_defaults::crypto_provider());
     let verifier =
         rustls::server::WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone());
     let config = rustls::ServerConfig::builder_with_provider(provider)

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 
 use crate::harness::mock_pipeline::{RecordedEvents, SinkMode, messages, recording_branch};
 use crate::harness::{Process, export, mcpp, test_dir, wait_until, write_file};
-use mcpp::engine::{EngineOptions, Extent, Forwarding, Purpose};
-use mcpp::plan::Plan;
+use mcpp::pipeline::engine::{EngineOptions, Extent, Forwarding, Purpose};
+use mcpp::pipeline::plan::Plan;
 use tokio::sync::watch;
 
 /// An unused local address.
@@ -206,12 +206,13 @@ fn with_sinks(
     address: &str,
     answers: &[SinkMode],
     test: impl FnOnce(&[RecordedEvents]),
-) -> mcpp::engine::RunOutcome {
+) -> mcpp::pipeline::engine::RunOutcome {
     let text = format!(
         "shutdown: 1s\nsources: {{ in: {{ http: {{ listen: \"{address}\", timeout: 300ms }} }} }}\n\
          sinks: {{ out: {{ blackhole: {{}} }} }}\n"
     );
-    let mut plan: Plan = Plan::from_text("p.yaml", &text, &mcpp::plan::CheckOptions::default()).plan.unwrap();
+    let mut plan: Plan =
+        Plan::from_text("p.yaml", &text, &mcpp::pipeline::plan::CheckOptions::default()).plan.unwrap();
     let (branches, kept): (Vec<_>, Vec<_>) = answers
         .iter()
         .enumerate()
@@ -222,7 +223,7 @@ fn with_sinks(
     std::thread::scope(|scope| {
         let stops = stop.clone();
         let run = scope.spawn(move || {
-            mcpp::engine::run(
+            mcpp::pipeline::engine::run(
                 plan,
                 EngineOptions::new(Purpose::Forward(Forwarding::default()), Extent::Follow),
                 &stops,

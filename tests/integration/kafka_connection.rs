@@ -4,9 +4,9 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use mcpp::config::{Diags, Settings, document};
-use mcpp::event::{SECOND, unix_now};
-use mcpp::output::kafka_cluster::ClusterSettings;
+use mcpp::base::config::{Diags, Settings, document};
+use mcpp::base::event::{SECOND, unix_now};
+use mcpp::pipeline::sinks::shared::kafka_cluster::ClusterSettings;
 use rdkafka::mocking::MockCluster;
 use serde_json::json;
 

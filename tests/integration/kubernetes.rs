@@ -422,7 +422,7 @@ fn write_node_log(cluster: &MockCluster, pod: &Value, run: u32, line: &str) -> s
     write_file(
         &dir,
         &format!("{run}.log"),
-        format!("{} stdout F {line}\n", mcpp::event::time::to_rfc3339(mcpp::event::unix_now())),
+        format!("{} stdout F {line}\n", mcpp::base::event::time::to_rfc3339(mcpp::base::event::unix_now())),
     )
     .into()
 }
@@ -641,13 +641,13 @@ fn start_now_keeps_its_time_for_a_quiet_pod_and_reads_a_new_one_whole() {
     assert_reads(&[]);
     // Long enough for a rotation to be possible.
     std::thread::sleep(std::time::Duration::from_secs(6));
-    let now = mcpp::event::time::to_rfc3339(mcpp::event::unix_now());
+    let now = mcpp::base::event::time::to_rfc3339(mcpp::base::event::unix_now());
     add_pod(&cluster, "new", &now);
     cluster.objects().logs.get_mut("quiet/server").unwrap().push_str(&format!("{now} meanwhile\n"));
     assert_reads(&["meanwhile", "new"]);
     // A stalled watch has hidden a pod that is older than the last line read.
     add_pod(&cluster, "unseen", "2020-01-01T00:00:00Z");
-    let now = mcpp::event::time::to_rfc3339(mcpp::event::unix_now());
+    let now = mcpp::base::event::time::to_rfc3339(mcpp::base::event::unix_now());
     cluster.objects().logs.get_mut("unseen/server").unwrap().push_str(&format!("{now} missed\n"));
     assert_reads(&["missed"]);
     assert_reads(&[]);
@@ -656,7 +656,7 @@ fn start_now_keeps_its_time_for_a_quiet_pod_and_reads_a_new_one_whole() {
 #[test]
 fn start_now_reports_rotations_from_its_time_on() {
     let cluster = with_start_now();
-    let now = || mcpp::event::time::to_rfc3339(mcpp::event::unix_now());
+    let now = || mcpp::base::event::time::to_rfc3339(mcpp::base::event::unix_now());
     let warnings =
         |code| cluster.mcpp("run pods.yaml --once --data-dir data").output().assert_code(code).stderr;
     let rotate =

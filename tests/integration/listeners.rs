@@ -83,10 +83,10 @@ fn listeners() -> Vec<Listener> {
     let is_in = |list: &str, name: &str| list.split(' ').any(|one| one == name);
     let listen = json!({ "listen": "ADDRESS" });
     let mut all = Vec::from_iter(listening_flags().iter().map(|flag| Listener::of_flag(flag)));
-    for kind in mcpp::sources::KINDS.iter().filter(|kind| !is_in(CLOSED_SOURCES, kind.name)) {
+    for kind in mcpp::pipeline::sources::KINDS.iter().filter(|kind| !is_in(CLOSED_SOURCES, kind.name)) {
         all.push(Listener::of_pipeline(json!({ "sources": { "in": { kind.name: listen } } })));
     }
-    for kind in mcpp::sinks::KINDS.iter().filter(|kind| !is_in(CLOSED_SINKS, kind.name)) {
+    for kind in mcpp::pipeline::sinks::KINDS.iter().filter(|kind| !is_in(CLOSED_SINKS, kind.name)) {
         let stages = json!([{ "parse": "auto" }, { "extract": "tools" }, { "metrics": "tools" }]);
         all.push(Listener::of_pipeline(
             json!({ "sinks": { "out": { "stages": stages, kind.name: listen } } }),
@@ -120,7 +120,7 @@ fn a_port_alone_is_loopback_for_every_listener() {
     for listener in listeners() {
         for is_number in [true, false] {
             let (dir, port) = (test_dir(), scrape::port());
-            let address = match (mcpp::self_container::is_contained(), is_number) {
+            let address = match (mcpp::base::self_container::is_contained(), is_number) {
                 // The tests themselves run in a container, where loopback needs its name.
                 (true, _) => json!(format!("localhost:{port}")),
                 (false, true) => json!(port),
@@ -141,8 +141,9 @@ fn a_port_alone_is_loopback_for_every_listener() {
 
 #[test]
 fn every_default_address_is_loopback() {
-    let sources = mcpp::sources::KINDS.iter().map(|kind| (kind.name, (kind.schema)(), CLOSED_SOURCES));
-    let sinks = mcpp::sinks::KINDS.iter().map(|kind| (kind.name, (kind.schema)(), CLOSED_SINKS));
+    let sources =
+        mcpp::pipeline::sources::KINDS.iter().map(|kind| (kind.name, (kind.schema)(), CLOSED_SOURCES));
+    let sinks = mcpp::pipeline::sinks::KINDS.iter().map(|kind| (kind.name, (kind.schema)(), CLOSED_SINKS));
     for (name, schema, closed) in sources.chain(sinks) {
         let listen = &schema.as_value()["properties"]["listen"];
         assert_eq!(listen.is_null(), closed.split(' ').any(|one| one == name), "{name}");

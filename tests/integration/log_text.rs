@@ -1,6 +1,6 @@
 //! Log text stays text: it moves no request, and controls no terminal.
 
-use mcpp::lexer::percent::decode_lossy;
+use mcpp::base::lexer::percent::decode_lossy;
 use serde_json::{Value, json};
 
 use crate::harness::mock_server::{HttpReply, MockServer};

@@ -242,7 +242,8 @@ fn section(pipeline: &str, key: &str) -> String {
 #[test]
 fn every_ready_made_pipeline_that_stores_or_sends_masks() {
     const ONLY_SHOWING: [&str; 4] = ["blackhole", "console", "prometheus", "summary"];
-    let storing = mcpp::sinks::KINDS.iter().map(|kind| kind.name).filter(|name| !ONLY_SHOWING.contains(name));
+    let storing =
+        mcpp::pipeline::sinks::KINDS.iter().map(|kind| kind.name).filter(|name| !ONLY_SHOWING.contains(name));
     let storing = regex::Regex::new(&format!(r"(?m)^    ({}):", Vec::from_iter(storing).join("|"))).unwrap();
 
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));

@@ -126,7 +126,7 @@ fn every_field_arrives_over_http() {
 /// TLS server configuration with the test certificate.
 fn server_tls_config() -> rustls::ServerConfig {
     let pem = |name: &str| Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/tls").join(name);
-    let provider = Arc::new(mcpp::config::http_defaults::crypto_provider());
+    let provider = Arc::new(mcpp::base::config::http_defaults::crypto_provider());
     let builder =
         rustls::ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
     let chain =

@@ -5,10 +5,10 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use crate::harness::mock_pipeline::{self, Script, SinkMode, batches, panics_on, recording_branch};
-use mcpp::config::{Diags, Settings};
-use mcpp::event::{Batch, Schema};
-use mcpp::plan::PlannedStage;
-use mcpp::stages::{Map, Stage};
+use mcpp::base::config::{Diags, Settings};
+use mcpp::base::event::{Batch, Schema};
+use mcpp::pipeline::plan::PlannedStage;
+use mcpp::pipeline::stages::{Map, Stage};
 
 /// A batch of this many lines is large enough to overlap.
 const BATCH_LINES: usize = 1_003;

@@ -4,10 +4,10 @@ use crate::harness::export;
 use crate::harness::mock_pipeline::{
     self, Script, SinkMode, Step, batches, branch_counters, messages, panics_on, recording_branch,
 };
-use mcpp::config::{Diags, Settings};
-use mcpp::event::{Batch, EventKey, FlushReason, Nanos, Row, Schema, StageState};
-use mcpp::plan::PlannedStage;
-use mcpp::stages::{Scan, Stage};
+use mcpp::base::config::{Diags, Settings};
+use mcpp::base::event::{Batch, EventKey, FlushReason, Nanos, Row, Schema, StageState};
+use mcpp::pipeline::plan::PlannedStage;
+use mcpp::pipeline::stages::{Scan, Stage};
 use serde_json::{Value, json};
 
 const PIPELINE: &str = "\
@@ -34,7 +34,10 @@ fn text(from: u64, to: u64, marked: &[u64]) -> String {
 }
 
 /// Runs two partitions through a pipeline with the panicking stage. Returns the outcome and the sink's output.
-fn run(partitions: Vec<Vec<Step>>, dead: &std::path::Path) -> (mcpp::engine::RunOutcome, Vec<String>) {
+fn run(
+    partitions: Vec<Vec<Step>>,
+    dead: &std::path::Path,
+) -> (mcpp::pipeline::engine::RunOutcome, Vec<String>) {
     let mut plan = mock_pipeline::plan(PIPELINE, Script { partitions, ends: true });
     plan.stages.push(panics_on("boom"));
     let (branch, kept) = recording_branch("kept", SinkMode::Stored);

@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use mcpp::config::diagnostic::Severity;
-use mcpp::plan::{CheckOptions, PipelineText, Plan};
+use mcpp::base::config::diagnostic::Severity;
+use mcpp::pipeline::plan::{CheckOptions, PipelineText, Plan};
 
 use crate::harness::lumberjack::Lumberjack;
 use crate::harness::mock_server::{HttpReply, MockServer};
@@ -453,7 +453,7 @@ fn kafka_agent_and_kafka_aggregator_are_a_chain() {
 fn aggregators_count_and_alert_per_workload() {
     let (dir, pager, port) = (test_dir(), MockServer::start(|_| HttpReply::status(200)), scrape::port());
     let (broker, topic) = (crate::harness::services::address("MCPP_TEST_KAFKA"), unique("mcpp-fleet"));
-    let now = mcpp::event::time::to_rfc3339(mcpp::event::unix_now());
+    let now = mcpp::base::event::time::to_rfc3339(mcpp::base::event::unix_now());
     for node in 0..4 {
         for (namespace, line) in [
             ("prod", "ERROR Tool 'query' failed after 9ms: no index"),

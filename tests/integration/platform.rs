@@ -13,10 +13,10 @@ use tokio_stream::StreamExt as _;
 
 use crate::harness::mock_engine::{self, MockEngine, Reply};
 use crate::harness::{Mcpp, ProcessOutput, mcpp, wait_until};
-use mcpp::platform::address::{Address, TlsFiles};
-use mcpp::platform::client::{EngineProduct, ReadTimeout, Timeouts};
-use mcpp::platform::events::ContainerAction;
-use mcpp::platform::{Client, ClientError};
+use mcpp::containers::address::{Address, TlsFiles};
+use mcpp::containers::client::{EngineProduct, ReadTimeout, Timeouts};
+use mcpp::containers::events::ContainerAction;
+use mcpp::containers::{Client, ClientError};
 use serde_json::{Value, json};
 
 fn container(id: &str, name: &str, template: &str) -> Value {
@@ -623,7 +623,7 @@ fn tls_engine() -> u16 {
     let key = PrivateKeyDer::from_pem_reader(read("server-key.pem")).unwrap();
     let mut roots = rustls::RootCertStore::empty();
     all("ca.pem").into_iter().for_each(|one| roots.add(one).unwrap());
-    let provider = Arc::new(mcpp::config::http_defaults::crypto_provider());
+    let provider = Arc::new(mcpp::base::config::http_defaults::crypto_provider());
     let verifier =
         rustls::server::WebPkiClientVerifier::builder_with_provider(roots.into(), provider.clone())
             .build()

@@ -3,15 +3,15 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use mcpp::event::{
+use mcpp::base::event::{
     Batch, Buffer, DynStageState, EventKey, Field, FlushReason, Identity, NO_TIME, PartitionId, Row,
     SharedOrigin, Span, Text, Value,
 };
-use mcpp::event::{escape, time::to_rfc3339};
-use mcpp::input::DynDecoder;
-use mcpp::input::decode::{DEFAULT_LINE_LIMIT, JsonFile};
-use mcpp::plan::{CheckOptions, Plan, PlannedStage};
-use mcpp::stages::Stage;
+use mcpp::base::event::{escape, time::to_rfc3339};
+use mcpp::pipeline::plan::{CheckOptions, Plan, PlannedStage};
+use mcpp::pipeline::sources::shared::DynDecoder;
+use mcpp::pipeline::sources::shared::decode::{DEFAULT_LINE_LIMIT, JsonFile};
+use mcpp::pipeline::stages::Stage;
 
 const FILTERS: [&str; 50] = [
     "level >= WARN",
@@ -264,7 +264,7 @@ fn show(batch: &Batch, shown: &mut Vec<String>) {
                 Value::Text(text) => String::from_utf8_lossy(text).into_owned(),
                 Value::Escaped(text) => {
                     let mut plain = Vec::new();
-                    mcpp::event::escape::unescape_into(text, &mut plain);
+                    mcpp::base::event::escape::unescape_into(text, &mut plain);
                     String::from_utf8_lossy(&plain).into_owned()
                 }
                 other => format!("{other:?}"),

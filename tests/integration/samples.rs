@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use mcpp::event::{
+use mcpp::base::event::{
     Batch, Buffer, EventKey, Field, FlushReason, Identity, Level, NO_TIME, PartitionId, Row, RowFlags,
     SharedOrigin, Span, StageState, Text, Value,
 };
-use mcpp::skipping::RequiredLiterals;
-use mcpp::stages::Scan;
-use mcpp::stages::parse::{Parse, ParseState};
+use mcpp::pipeline::skipping::RequiredLiterals;
+use mcpp::pipeline::stages::Scan;
+use mcpp::pipeline::stages::parse::{Parse, ParseState};
 use serde_json::Value as Json;
 
 fn samples_dir() -> PathBuf {
@@ -39,7 +39,7 @@ fn text_of(batch: &Batch, value: Value<'_>) -> String {
     match value {
         Value::Escaped(text) => {
             let mut out = Vec::new();
-            mcpp::event::escape::unescape_into(text, &mut out);
+            mcpp::base::event::escape::unescape_into(text, &mut out);
             String::from_utf8_lossy(&out).into_owned()
         }
         Value::Text(text) | Value::Json(text) => String::from_utf8_lossy(text).into_owned(),
@@ -120,7 +120,7 @@ fn feed(parse: &Parse, text: &[u8], how: Feed<'_>) -> Vec<Event> {
         for (index, line) in lines.iter().enumerate().take(end).skip(at) {
             let start = bytes.len();
             if how.escaped {
-                mcpp::event::escape::escape_into(line, &mut bytes);
+                mcpp::base::event::escape::escape_into(line, &mut bytes);
             } else {
                 bytes.extend_from_slice(line);
             }
@@ -201,7 +201,7 @@ fn decoded(parse: &Parse, text: &[u8], head: usize, lines: usize) -> Vec<Event> 
         identity: Identity::File,
         origin: Arc::new(SharedOrigin::default()),
     });
-    let decoder = mcpp::input::decode::sniff(&text[..head]).decoder(1 << 20);
+    let decoder = mcpp::pipeline::sources::shared::decode::sniff(&text[..head]).decoder(1 << 20);
     let (mut known, mut memory, mut seq) = (decoder.start(), parse.new_state(), 0);
     let mut events = Vec::new();
     let all: Vec<&[u8]> = text.split_inclusive(|b| *b == b'\n').collect();

@@ -1,6 +1,6 @@
 //! Every stage that names a field either has its effect on each built-in field, or says that it has none.
 
-use mcpp::event::field::KNOWN;
+use mcpp::base::event::field::KNOWN;
 use serde_json::{Value, json};
 
 use crate::harness::{mcpp, test_dir, write_file};
@@ -112,7 +112,7 @@ fn has_value(before: &Outcome, after: &Outcome) -> bool {
 #[test]
 fn every_kind_of_stage_is_covered() {
     let names_no_field = ["extract", "period", "redact", "dedot", "filebeat_hints"];
-    for kind in mcpp::stages::KINDS.iter().filter(|kind| !names_no_field.contains(&kind.name)) {
+    for kind in mcpp::pipeline::stages::KINDS.iter().filter(|kind| !names_no_field.contains(&kind.name)) {
         let start = format!("{}:", kind.name);
         assert!(
             STAGES.iter().any(|(stage, _)| stage.trim_start_matches("{ ").starts_with(&start)),

@@ -2,7 +2,7 @@
 
 use crate::harness::mock_engine::{MockEngine, Reply};
 use crate::harness::{Process, TestDir, append, mcpp, test_dir, wait_until, write_file};
-use mcpp::event::time::{HOUR, to_rfc3339, unix_now};
+use mcpp::base::event::time::{HOUR, to_rfc3339, unix_now};
 use serde_json::json;
 
 /// A pipeline for the container `late`, whose log has an old line.

@@ -6,7 +6,7 @@ use std::process::Command;
 use crate::harness::mock_engine::{MockEngine, Reply};
 use crate::harness::services::{self, Engine};
 use crate::harness::{mcpp, scrape, test_dir, wait_for, wait_until, write_file};
-use mcpp::event::time::{HOUR, to_rfc3339, unix_now};
+use mcpp::base::event::time::{HOUR, to_rfc3339, unix_now};
 use serde_json::{Value, json};
 
 /// `mcpp ARGS… --format json` on an engine.

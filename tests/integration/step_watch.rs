@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use mcpp::engine::{self, EngineOptions, Extent, Forwarding, Purpose};
-use mcpp::plan::{CheckOptions, Plan};
+use mcpp::pipeline::engine::{self, EngineOptions, Extent, Forwarding, Purpose};
+use mcpp::pipeline::plan::{CheckOptions, Plan};
 use serde_json::json;
 
 use crate::harness::{mcpp, test_dir, wait_until, write_file};
@@ -41,7 +41,7 @@ fn warnings(stages: &str) -> Vec<String> {
 
 #[test]
 fn every_kind_of_stage_reports_a_misspelt_name() {
-    for kind in mcpp::stages::KINDS {
+    for kind in mcpp::pipeline::stages::KINDS {
         let settings = match kind.name {
             "parse" => r"{ field: NAME, regex: '(?P<digit>\d)' }",
             "filter" => "NAME >= 500",

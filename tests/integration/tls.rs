@@ -20,7 +20,7 @@ const STRANGER: &str = "no-names.pem";
 
 /// A server that presents [`OWN`] and signs the handshake with `key`.
 fn server(key: &str) -> MockServer {
-    let provider = Arc::new(mcpp::config::http_defaults::crypto_provider());
+    let provider = Arc::new(mcpp::base::config::http_defaults::crypto_provider());
     let key =
         provider.key_provider.load_private_key(PrivateKeyDer::from_pem_file(format!("{DIR}/{key}")).unwrap());
     let chain = vec![CertificateDer::from_pem_file(format!("{DIR}/{OWN}")).unwrap()];

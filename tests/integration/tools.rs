@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use mcpp::config::{Diags, Settings, document};
-use mcpp::event::stage_state::DynStageState;
-use mcpp::event::{
+use mcpp::base::config::{Diags, Settings, document};
+use mcpp::base::event::stage_state::DynStageState;
+use mcpp::base::event::{
     Batch, Buffer, EventKey, Field, FlushReason, Identity, Level, NO_TIME, Origin, PartitionId, Row,
     RowFlags, SharedOrigin, Span, Text, Value,
 };
-use mcpp::stages::{DynScan, Stage, extract, parse};
+use mcpp::pipeline::stages::{DynScan, Stage, extract, parse};
 use memchr::memmem;
 use serde_json::Value as Json;
 
@@ -84,7 +84,7 @@ fn read(file: &str) -> Vec<u8> {
     std::fs::read(samples_dir().join(file)).unwrap_or_else(|e| panic!("{file}: {e}"))
 }
 
-fn build(kind: &mcpp::stages::StageKind, yaml: &str) -> Box<dyn DynScan> {
+fn build(kind: &mcpp::pipeline::stages::StageKind, yaml: &str) -> Box<dyn DynScan> {
     let mut diags = Diags::default();
     let node = document::parse(yaml, 0, &mut diags).expect("YAML");
     let settings = Settings { node: &node, dir: Path::new(".") };
@@ -121,7 +121,7 @@ struct Event {
 fn text(value: Value<'_>) -> String {
     let mut out = Vec::new();
     match value {
-        Value::Escaped(text) => mcpp::event::escape::unescape_into(text, &mut out),
+        Value::Escaped(text) => mcpp::base::event::escape::unescape_into(text, &mut out),
         Value::Text(text) => out.extend_from_slice(text),
         _ => {}
     }
@@ -409,7 +409,8 @@ fn counted(extract: &dyn DynScan, input: &[u8]) -> ([u64; 3], [bool; 3]) {
     let mut diags = Diags::default();
     let node = document::parse("tools", 0, &mut diags).expect("YAML");
     let settings = Settings { node: &node, dir: Path::new(".") };
-    let Some(Stage::Aggregator(aggregator)) = (mcpp::stages::metrics::KIND.build)(&settings, &mut diags)
+    let Some(Stage::Aggregator(aggregator)) =
+        (mcpp::pipeline::stages::metrics::KIND.build)(&settings, &mut diags)
     else {
         panic!("{diags:?}")
     };
@@ -423,9 +424,13 @@ fn counted(extract: &dyn DynScan, input: &[u8]) -> ([u64; 3], [bool; 3]) {
         let signal = names.iter().position(|name| *name == &*family.name);
         for series in family.series {
             match (series.value, signal) {
-                (mcpp::metrics::MetricValue::Number(n), Some(at)) => counts[at] += n as u64,
-                (mcpp::metrics::MetricValue::Histogram(values), Some(at)) => counts[at] += values.count(),
-                (mcpp::metrics::MetricValue::Number(n), None) if &*family.name == "mcpp_extract_coverage" => {
+                (mcpp::base::metrics::MetricValue::Number(n), Some(at)) => counts[at] += n as u64,
+                (mcpp::base::metrics::MetricValue::Histogram(values), Some(at)) => {
+                    counts[at] += values.count()
+                }
+                (mcpp::base::metrics::MetricValue::Number(n), None)
+                    if &*family.name == "mcpp_extract_coverage" =>
+                {
                     let at = ["calls", "errors", "duration"]
                         .iter()
                         .position(|one| *one == &*series.labels[1].value);
@@ -564,7 +569,7 @@ fn export(extract: &dyn DynScan, input: &[u8], how: Feed<'_>) -> Vec<u8> {
     let mut out = Vec::new();
     feed_to(extract, input, how, &mut |batch| {
         for index in batch.alive() {
-            mcpp::text::ndjson::encode(&mcpp::event::Event { batch, index }, None, &mut out);
+            mcpp::base::text::ndjson::encode(&mcpp::base::event::Event { batch, index }, None, &mut out);
         }
     });
     out

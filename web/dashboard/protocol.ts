@@ -1,4 +1,4 @@
-// The responses under `api/`, from src/web/protocol.rs: MCPP_BLESS=1 tests/run --bins web::protocol
+// The responses under `api/`, from src/bin/mcpp/dashboard/web/protocol.rs: MCPP_BLESS=1 tests/run --bins web::protocol
 
 import type { PageData } from "../shared/data";
 

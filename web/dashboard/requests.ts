@@ -16,7 +16,7 @@ export type Period = {
   until?: string;
 };
 
-/** Selects lines by their content. src/web/criteria.rs has the meanings. */
+/** Selects lines by their content. src/bin/mcpp/dashboard/web/criteria.rs has the meanings. */
 export type Criteria = {
   q?: string;
   where?: string[];

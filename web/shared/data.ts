@@ -1,4 +1,4 @@
-// The data of a report. src/analyze/report.rs documents the fields, and src/analyze/html.rs the series.
+// The data of a report. src/bin/mcpp/analyze/report.rs documents the fields, and src/bin/mcpp/analyze/html.rs the series.
 
 export interface Subject {
   server: string;

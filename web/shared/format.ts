@@ -1,4 +1,4 @@
-// Counts, durations and times as people read them. The rules are those of src/text/human/quantities.rs.
+// Counts, durations and times as people read them. The rules are those of src/base/text/human/quantities.rs.
 
 import { type Change, millis, type Range, type Subject } from "./data";
 import { instant, instants, offsetAt, wallTime } from "./zone";

@@ -212,7 +212,7 @@ fn run_row(kind: &'static str, interruption: Interruption) {
 #[ignore = "needs docker, journal"]
 fn every_kind_of_source_loses_nothing_to_a_stop_a_reload_or_a_kill_in_an_outage() {
     std::thread::scope(|scope| {
-        for kind in mcpp::sources::KINDS {
+        for kind in mcpp::pipeline::sources::KINDS {
             for interruption in [Interruption::Stop, Interruption::Reload, Interruption::Kill] {
                 scope.spawn(move || run_row(kind.name, interruption));
             }

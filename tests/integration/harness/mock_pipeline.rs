@@ -4,17 +4,19 @@ use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use mcpp::checkpoint::snapshot::SavedPartition;
-use mcpp::config::{Diags, Settings};
-use mcpp::engine::{self, RunOutcome};
-use mcpp::event::Event;
-use mcpp::event::{BoxFuture, FlushReason, Identity, PartitionId, Schema};
-use mcpp::input::decode::{DEFAULT_LINE_LIMIT, LineDecoder, PrefixLayout};
-use mcpp::input::{PartitionStart, RunMode, Shutdown, Source, SourceError, SourceSender};
-use mcpp::output::delivery::DeliverySettings;
-use mcpp::output::{AnySink, Chunk, ChunkOrigin, ChunkResult, FrameResult, Rejection, SendError, Sink};
-use mcpp::plan::{Branch, Plan, PlannedSource, PlannedStage};
-use mcpp::stages::{Map, Stage};
+use mcpp::base::config::{Diags, Settings};
+use mcpp::base::event::Event;
+use mcpp::base::event::{BoxFuture, FlushReason, Identity, PartitionId, Schema};
+use mcpp::pipeline::checkpoint::snapshot::SavedPartition;
+use mcpp::pipeline::engine::{self, RunOutcome};
+use mcpp::pipeline::plan::{Branch, Plan, PlannedSource, PlannedStage};
+use mcpp::pipeline::sinks::shared::delivery::DeliverySettings;
+use mcpp::pipeline::sinks::shared::{
+    AnySink, Chunk, ChunkOrigin, ChunkResult, FrameResult, Rejection, SendError, Sink,
+};
+use mcpp::pipeline::sources::shared::decode::{DEFAULT_LINE_LIMIT, LineDecoder, PrefixLayout};
+use mcpp::pipeline::sources::shared::{PartitionStart, RunMode, Shutdown, Source, SourceError, SourceSender};
+use mcpp::pipeline::stages::{Map, Stage};
 use serde_json::{Value, json};
 use tokio::sync::watch;
 
@@ -213,9 +215,9 @@ impl Sink for RecordingSink {
 /// Plans a pipeline and replaces its sources with `script`.
 #[track_caller]
 pub fn plan(text: &str, script: Script) -> Plan {
-    let checked = Plan::from_text("script.yaml", text, &mcpp::plan::CheckOptions::default());
+    let checked = Plan::from_text("script.yaml", text, &mcpp::pipeline::plan::CheckOptions::default());
     let Some(mut plan) = checked.plan else {
-        panic!("{}", checked.report.to_text(mcpp::config::report::ReportStyle::default()))
+        panic!("{}", checked.report.to_text(mcpp::base::config::report::ReportStyle::default()))
     };
     plan.sources =
         vec![PlannedSource { name: "script".to_owned(), kind: "script", source: Box::new(script) }];
@@ -229,7 +231,7 @@ pub fn panics_on(word: &'static str) -> PlannedStage {
         fn check(&self, input: &Schema, _: &Settings<'_>, _: &mut Diags) -> Schema {
             input.clone()
         }
-        fn apply(&self, batch: &mut mcpp::event::Batch) {
+        fn apply(&self, batch: &mut mcpp::base::event::Batch) {
             for at in batch.alive() {
                 let mut scratch = Vec::new();
                 let message = batch.text.plain(batch.rows[at].message, &mut scratch);
@@ -273,7 +275,7 @@ fn run_with(plan: Plan, data_dir: Option<&Path>, stop: &watch::Sender<bool>) -> 
 
 /// The counters of the named branch.
 #[track_caller]
-pub fn branch_counters(outcome: &RunOutcome, branch: &str) -> Arc<mcpp::telemetry::BranchCounters> {
+pub fn branch_counters(outcome: &RunOutcome, branch: &str) -> Arc<mcpp::base::telemetry::BranchCounters> {
     let found = outcome.branches.iter().find(|(name, _)| name == branch);
     found.unwrap_or_else(|| panic!("no branch {branch}")).1.clone()
 }

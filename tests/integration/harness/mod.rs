@@ -41,12 +41,18 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
+/// The binary under test. Its own unit tests share this harness, and start none.
+const BINARY: &str = match option_env!("CARGO_BIN_EXE_mcpp") {
+    Some(path) => path,
+    None => "",
+};
+
 /// Timeout of all waits; long enough that only a hang reaches it.
 pub const WAIT_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// Fails the test if the binary was built without failpoints.
 pub fn require_failpoints() {
-    if !mcpp::telemetry::failpoint::ENABLED {
+    if !mcpp::base::telemetry::failpoint::ENABLED {
         panic!("a release build has no failpoints: add `--features faults`");
     }
 }
@@ -97,7 +103,7 @@ pub fn isolated(program: impl AsRef<std::ffi::OsStr>) -> Command {
 
 /// `mcpp ARGS…` in an [`isolated`] environment.
 pub fn mcpp<S: AsRef<std::ffi::OsStr>>(args: impl IntoIterator<Item = S>) -> Mcpp {
-    let mut command = isolated(env!("CARGO_BIN_EXE_mcpp"));
+    let mut command = isolated(BINARY);
     command.args(args);
     Mcpp { command, stdin: None }
 }
@@ -416,11 +422,7 @@ impl ProcessOutput {
 pub fn spawn_in_pty(line: &str, dir: &Path) -> Process {
     let mut command = isolated("script");
     command.args(["-qefc", line, "/dev/null"]).current_dir(dir);
-    command
-        .env("MCPP", env!("CARGO_BIN_EXE_mcpp"))
-        .env("LANG", "C.UTF-8")
-        .env("SHELL", "/bin/sh")
-        .env("TERM", "xterm");
+    command.env("MCPP", BINARY).env("LANG", "C.UTF-8").env("SHELL", "/bin/sh").env("TERM", "xterm");
     Mcpp { command, stdin: None }.start_open(true)
 }
 
@@ -482,14 +484,13 @@ pub fn write_file(dir: &Path, name: &str, bytes: impl AsRef<[u8]>) -> String {
 /// An [`isolated`] mcpp to which file permissions apply. For root, that is a copy in `dir` which runs as another user.
 pub fn unprivileged(dir: &Path) -> Command {
     if !rustix::process::geteuid().is_root() {
-        return isolated(env!("CARGO_BIN_EXE_mcpp"));
+        return isolated(BINARY);
     }
 
     // Another process writes the copy: a descriptor of this one could be inherited by a child that another test is
     // starting, and running the copy would fail with "Text file busy".
     let program = dir.join("mcpp");
-    let installed =
-        Command::new("install").args(["-m", "755", env!("CARGO_BIN_EXE_mcpp")]).arg(&program).status();
+    let installed = Command::new("install").args(["-m", "755", BINARY]).arg(&program).status();
     assert!(installed.unwrap().success());
 
     let mut command = isolated("setpriv");

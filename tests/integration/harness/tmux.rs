@@ -23,7 +23,7 @@ impl Tmux {
         let mut command = Command::new("tmux");
         command.args(["-u", "-f/dev/null", "-S"]).arg(&self.socket).env_clear();
         command.env("PATH", std::env::var_os("PATH").unwrap());
-        command.envs([("MCPP", env!("CARGO_BIN_EXE_mcpp")), ("LANG", "C.UTF-8"), ("TZ", "UTC")]);
+        command.envs([("MCPP", super::BINARY), ("LANG", "C.UTF-8"), ("TZ", "UTC")]);
         command
     }
 

@@ -10,7 +10,7 @@ use super::{Mcpp, Process, wait_for};
 /// Runs one set of the tests in `web/test/`.
 pub fn run_in_browser(set: &str) {
     let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/web/check"));
-    let output = command.arg(set).env("MCPP", env!("CARGO_BIN_EXE_mcpp")).output().unwrap();
+    let output = command.arg(set).env("MCPP", super::BINARY).output().unwrap();
     let text = [output.stdout, output.stderr].concat();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&text));
 }

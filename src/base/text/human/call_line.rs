@@ -1,0 +1,112 @@
+//! The one-line summary of a tool call: outcome, tool, duration and reason.
+
+use serde::{Deserialize, Serialize};
+use unicode_width::UnicodeWidthStr;
+
+use crate::base::event::{Event, Field, Value};
+use crate::base::text::template::write_value;
+
+use super::{ONE_LINE, ToolSummary, clean, duration, failure_reason, mark, write_header};
+
+/// Columns that tool names are padded to.
+const NAME_WIDTH: usize = 16;
+
+/// The facts about one call, from one or more records.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct CallLine {
+    /// The sanitised tool name; empty if unknown.
+    pub name: String,
+    /// Whether a record has counted the call.
+    pub counts_call: bool,
+    /// Whether a record has counted its failure.
+    pub counts_error: bool,
+    /// The duration in nanoseconds.
+    pub duration: Option<i64>,
+    /// Whether `extract` expects no further record.
+    pub ended: bool,
+    /// Whether the call failed.
+    pub failed: bool,
+    /// Whether the log shows a response, and not only the request.
+    pub answered: bool,
+    /// Whether a relay reports the call as still open.
+    pub running: bool,
+    /// Why the call failed, in one sanitised line; empty if unknown.
+    pub reason: String,
+}
+
+/// The HTTP status in a proxy's line.
+pub fn http_status(event: &Event<'_>) -> Option<u16> {
+    let mut text = Vec::new();
+    write_value(event.batch.own_value(event.row(), b"http.response.status_code"), &mut text);
+    str::from_utf8(&text).ok()?.parse().ok()
+}
+
+impl CallLine {
+    /// Collects the facts of one record.
+    pub fn from_event(event: &Event<'_>) -> CallLine {
+        let text = |field| {
+            let mut text = Vec::new();
+            write_value(event.batch.value(event.index, field), &mut text);
+            clean(&text, true).replace('\n', " ")
+        };
+        let (name, error, end) = (text(Field::TOOL_NAME), text(Field::TOOL_ERROR), text(Field::TOOL_END));
+        let (counts_error, ended) = (!error.is_empty(), !end.is_empty());
+        let class = if counts_error { error } else { end };
+        let failed = !matches!(&*class, "" | "ok");
+        let counts_call = event.batch.value(event.index, Field::TOOL_CALL) == Value::Bool(true);
+        let tool = ToolSummary::from_event(event);
+        let duration = tool.as_ref().and_then(|tool| tool.duration);
+        let mut reason =
+            tool.filter(|_| failed).map(|tool| failure_reason::find(event, &tool)).unwrap_or_default();
+        if failed && reason.is_empty() && class != "tool" {
+            reason = match http_status(event).filter(|status| *status >= 300) {
+                Some(status) => format!("{class} (HTTP {status})"),
+                None => class,
+            };
+        }
+        // An unnamed duration alone is the transport's, and does not imply success.
+        let answered = ended && !counts_call || duration.is_some() && (counts_call || !name.is_empty());
+        let running = event.batch.own_value(event.row(), b"mcpp.elapsed_ms") != Value::Missing;
+        if running {
+            reason = "running".to_owned();
+        }
+        CallLine { name, counts_call, counts_error, duration, ended, failed, answered, running, reason }
+    }
+
+    /// Adds the facts of another record about the same call.
+    pub fn merge(&mut self, other: CallLine) {
+        if self.name.is_empty() {
+            self.name = other.name;
+        }
+        if self.reason.is_empty() {
+            self.reason = other.reason;
+        }
+        self.duration = self.duration.or(other.duration);
+        self.counts_call |= other.counts_call;
+        self.counts_error |= other.counts_error;
+        self.ended |= other.ended;
+        self.failed |= other.failed;
+        self.answered |= other.answered;
+    }
+
+    /// Appends a draft without text, which [`CallLine::write`] completes.
+    pub fn write_header(event: &Event<'_>, out: &mut Vec<u8>) {
+        write_header(event.batch, event.row(), ONE_LINE, out);
+    }
+
+    /// Appends the text of the draft.
+    pub fn write(&self, out: &mut Vec<u8>) {
+        let (style, sign) = match (self.failed, self.answered) {
+            (true, _) => (mark::RED, '✗'),
+            (false, true) => (mark::GREEN, '✓'),
+            (false, false) => (mark::BOLD, '→'),
+        };
+        let [style, bold, plain] = [style, mark::BOLD, mark::PLAIN].map(char::from);
+        let name = if self.name.is_empty() { "(unnamed)" } else { &self.name };
+        let padding = " ".repeat(NAME_WIDTH.saturating_sub(name.width()));
+        let duration = self.duration.map(duration).unwrap_or_default();
+        let text =
+            format!("{style}{sign}{plain} {bold}{name}{plain}{padding} {duration:>7}  {}", self.reason);
+        out.extend_from_slice(text.trim_end().as_bytes());
+    }
+}

@@ -1,0 +1,96 @@
+//! The parts of a report that only a relay's lines show.
+
+use std::cmp::Reverse;
+
+use super::report::{ClientRow, Report, RequestRow, StartProblem, Timestamp, ToolChangeRow, ToolListRow};
+use super::totals::{Server, Totals};
+use mcpp::base::event::DAY;
+use mcpp::base::masking::mask_log_text;
+use mcpp::base::sorting::SharedSort as _;
+use mcpp::mcp::calls::conversation::starts::Problem;
+use mcpp::mcp::calls::tool_lists::{KnownLists, estimated_tokens};
+
+/// Adds them to a report that has its redeploys.
+pub(super) fn add_to(report: &mut Report, totals: &Totals) {
+    let mut servers = Vec::from_iter(&totals.servers);
+    servers.shared_sort_by_key(|server| &server.name);
+    for server in servers {
+        add_problems(report, server);
+        add_counts(report, server);
+        add_tools(report, server);
+    }
+    report.start_problems.shared_sort_by_key(|row| (row.is_over, Reverse(row.last)));
+    report.requests.shared_sort_by_key(|row| Reverse((row.errors, row.requests)));
+    report.clients.shared_sort_by_key(|row| Reverse((row.errors, row.calls)));
+    report.tool_lists.shared_sort_by_key(|row| Reverse(row.bytes));
+    report.tool_changes.shared_sort_by_key(|row| row.timestamp);
+}
+
+fn add_problems(report: &mut Report, server: &Server) {
+    let starts = &server.conversation.starts;
+    let is_normal = |problem: &Problem| problem.may_precede_success() && starts.is_over(problem);
+    report.start_problems.extend(starts.problems.values().filter(|problem| !is_normal(problem)).map(
+        |problem| StartProblem {
+            server: server.name.clone(),
+            kind: problem.kind,
+            cause: mask_log_text(&problem.seen.latest.1),
+            count: problem.seen.count,
+            first: Timestamp(problem.first),
+            last: Timestamp(problem.seen.latest.0),
+            is_over: starts.is_over(problem),
+            stderr: Some(mask_log_text(&problem.stderr)).filter(|text| !text.is_empty()),
+        },
+    ));
+}
+
+fn add_counts(report: &mut Report, server: &Server) {
+    let counts = &server.conversation.counts;
+    report.requests.extend(counts.requests.iter().map(|(method, own)| {
+        let milliseconds = |share| own.durations.quantile(share).map(|seconds| (seconds * 1e6).round() / 1e3);
+        RequestRow {
+            server: server.name.clone(),
+            method: method.clone(),
+            requests: own.calls,
+            errors: own.failures,
+            p50_ms: milliseconds(0.5),
+            p95_ms: milliseconds(0.95),
+        }
+    }));
+    report.clients.extend(counts.named_clients().map(|(name, own)| ClientRow {
+        server: server.name.clone(),
+        client: Some(name.clone()).filter(|name| !name.is_empty()),
+        sessions: own.sessions,
+        calls: own.calls,
+        errors: own.errors,
+    }));
+}
+
+fn add_tools(report: &mut Report, server: &Server) {
+    let listings = &server.conversation.listings;
+    report.tool_lists.extend(listings.latest().map(|list| {
+        let mut unused =
+            Vec::from_iter(list.0.iter().filter(|(name, _)| !server.tools.contains_key(name.as_bytes())));
+        unused.shared_sort_by_key(|(_, tool)| Reverse(tool.size));
+        ToolListRow {
+            server: server.name.clone(),
+            tools: list.0.len() as u64,
+            bytes: list.size(),
+            tokens: estimated_tokens(list.size()),
+            unused_tokens: estimated_tokens(
+                unused.iter().fold(0, |sum, (_, tool)| sum.saturating_add(tool.size)),
+            ),
+            unused: unused.into_iter().map(|(name, _)| name.clone()).collect(),
+        }
+    }));
+    for (time, change) in listings.changes(&mut KnownLists::default()) {
+        let redeploys = report.changes.iter().filter(|redeploy| redeploy.server == server.name);
+        let mut redeploys = redeploys.map(|redeploy| redeploy.timestamp);
+        report.tool_changes.push(ToolChangeRow {
+            server: server.name.clone(),
+            tool: change.tool,
+            kind: change.kind,
+            timestamp: Timestamp(time),
+            redeploy: redeploys.rfind(|redeploy| (0..DAY).contains(&time.saturating_sub(redeploy.0))),
+        });
+    }
+}

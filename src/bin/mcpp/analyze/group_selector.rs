@@ -1,0 +1,48 @@
+//! Finds the records of one of a report's error groups again.
+
+use super::batch_facts::MAX_TOOL_NAME_BYTES;
+use super::error_text::ErrorText;
+use super::totals::FOLDED;
+use mcpp::base::event::{Event, Field, Level, Value};
+use mcpp::base::lexer::pattern;
+use mcpp::base::masking::mask_log_text;
+use mcpp::base::text::template::write_value;
+use mcpp::mcp::calls::conversation::is_relay_logger;
+
+/// The key of an [`ErrorGroup`](super::report::ErrorGroup) within its server.
+#[derive(Clone, Debug)]
+pub struct GroupSelector {
+    /// The reason, with `<*>` in place of values.
+    pub pattern: String,
+    /// The tool.
+    pub tool: Option<String>,
+    /// The traceback's last frame outside libraries.
+    pub frame: Option<String>,
+}
+
+impl GroupSelector {
+    /// Whether a record is an error with this key. The group of folded errors has all errors of its tool.
+    pub fn matches(&self, event: &Event<'_>) -> bool {
+        let Event { batch, index } = *event;
+        let is_error = batch.assigned_value(index, Field::TOOL_ERROR) != Value::Missing
+            || event.row().level >= Some(Level::Error) && batch.lifecycle_kind(index).is_none();
+        if !is_error {
+            return false;
+        }
+
+        let mut tool = Vec::new();
+        write_value(batch.value(index, Field::TOOL_NAME), &mut tool);
+        tool.truncate(MAX_TOOL_NAME_BYTES);
+        if String::from_utf8_lossy(&tool) != self.tool.as_deref().unwrap_or_default() {
+            return false;
+        }
+
+        let text =
+            ErrorText::from_event(event, is_relay_logger(batch.value(index, Field::LOGGER)), &mut Vec::new());
+        let has_pattern = || {
+            pattern::covers(&self.pattern, &text.mask)
+                || self.pattern.contains("**") && pattern::covers(&self.pattern, &mask_log_text(&text.mask))
+        };
+        self.pattern == FOLDED || text.frame == self.frame && has_pattern()
+    }
+}

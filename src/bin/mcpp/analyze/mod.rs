@@ -1,0 +1,31 @@
+//! Answers about recorded logs: `mcpp analyze`, `mcpp query` and `mcpp analyze-performance`, and beside them `mcpp benchmark`.
+//! It uses the library and the [watcher](crate::watch).
+//!
+//! * No result depends on the order of the records or on the number of lanes.
+//! * A value that the logs cannot show is absent, never 0.
+//! * Memory does not grow with the input. More groups than a limit are refused.
+//!
+//! `analyze` and `query` run the ordinary pipeline into a `SummarySink`; see `collector` and `query`. `report` is the
+//! contract between the findings and the formats. Exports have a fast path (`pipeline/stages/parse/json/exported.rs`), and a
+//! large one is read in parts (`pipeline/sources/shared/file_reader/tail/export_parts.rs`).
+
+pub mod assertion;
+pub mod baseline;
+mod batch_facts;
+pub mod benchmark;
+mod client_starts;
+pub mod collector;
+mod conversation;
+mod error_text;
+pub mod findings;
+pub mod group_selector;
+mod history;
+pub mod html;
+mod lifecycle;
+pub mod performance;
+pub mod query;
+mod relayed_errors;
+pub mod report;
+pub mod text;
+pub mod timeline;
+pub mod totals;

@@ -1,0 +1,21 @@
+//! The name of a line's server, which is that of `mcpp analyze`.
+
+use crate::analyze::collector::log_name;
+use crate::watch::fleet::snapshot::log_line::MAX_LINE_BYTES;
+use mcpp::base::event::pod::scoped_name;
+use mcpp::base::event::{Batch, Event, Origin};
+
+/// The deployment, or else the template, or else the file.
+pub(super) fn unscoped_name<'a>(batch: &'a Batch, origin: &'a Origin) -> &'a str {
+    origin.counted_as().or(origin.template.as_deref()).unwrap_or_else(|| log_name(batch))
+}
+
+/// The name with its namespace in Kubernetes.
+pub(super) fn server_name(event: &Event<'_>) -> String {
+    let origin = &event.batch.origin(event.row()).origin;
+    let name = unscoped_name(event.batch, origin);
+    scoped_name(
+        origin.pod().map(|[namespace, ..]| namespace),
+        &name[..name.floor_char_boundary(MAX_LINE_BYTES)],
+    )
+}

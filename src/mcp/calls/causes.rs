@@ -1,0 +1,52 @@
+//! Groups error texts by their cause.
+
+use std::collections::BTreeMap;
+
+use crate::base::event::ErrorClass;
+use crate::base::lexer::{literals, pattern};
+use crate::base::sorting::SharedSort as _;
+
+/// Whether a cause is only the class of a failure without a text: `lost`, `protocol (HTTP 500)`.
+pub fn is_class(text: &str) -> bool {
+    ErrorClass::parse(literals::split_once(text, " (HTTP ").map_or(text, |(class, _)| class).as_bytes())
+        .is_some()
+}
+
+/// The words of a text's pattern. The exception's type is omitted, because the layers of a server log one failure with and
+/// without it.
+pub fn cause_key(text: &str) -> String {
+    let is_type =
+        |word: &str| !word.contains(' ') && (word.ends_with("Error") || word.ends_with("Exception"));
+    let text = text.split_once(": ").filter(|(word, _)| is_type(word)).map_or(text, |(_, rest)| rest);
+    pattern::mask(text).chars().filter(|c| c.is_alphanumeric()).collect()
+}
+
+/// Groups texts with their counts, oldest first, and lists the three most frequent causes in their latest wording.
+pub fn top_causes<'a>(texts: impl Iterator<Item = (&'a str, u64)>) -> String {
+    let mut groups: BTreeMap<String, (&str, u64)> = BTreeMap::new();
+    for (text, count) in texts {
+        let group = groups.entry(cause_key(text)).or_default();
+        *group = (text, group.1 + count);
+    }
+    let mut groups: Vec<_> = groups.into_values().collect();
+    groups.shared_sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+    let line =
+        |(text, count): (&str, u64)| if count > 1 { format!("{text} (×{count})") } else { text.into() };
+    groups.into_iter().take(3).map(line).collect::<Vec<_>>().join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn causes_differ_by_status_but_not_by_numbers_or_exception_type() {
+        let texts = [
+            ("RuntimeError: API 403: wait 9 s", 1),
+            ("API 403: a/b wait 8 s", 1),
+            ("API 403: wait 8 s", 4),
+            ("API 500: wait 8 s", 1),
+        ];
+        assert_eq!(top_causes(texts.into_iter()), "API 403: wait 8 s (×6)\nAPI 500: wait 8 s");
+    }
+}

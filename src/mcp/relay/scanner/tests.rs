@@ -1,0 +1,128 @@
+use proptest::prelude::*;
+use serde_json::{Value, json};
+
+use super::*;
+
+fn scan(stream: &[u8], piece_length: usize) -> Vec<Message> {
+    let (mut scanner, mut found) = (Scanner::new(true), Vec::new());
+    for piece in stream.chunks(piece_length) {
+        scanner.push_lines(piece, |message| found.push(message));
+    }
+    found
+}
+
+fn one(text: &str) -> Message {
+    let mut found = scan(text.as_bytes(), usize::MAX);
+    assert_eq!(found.len(), 1, "{text}");
+    found.remove(0)
+}
+
+#[test]
+fn members_count_only_at_their_own_depth() {
+    let request = one(
+        r#" {"params":{"arguments":{"name":"decoy","id":7},"n\u0061me":"gr\u00f6ße"},"method":"tools\/call","id":"3"}"#,
+    );
+    assert_eq!((&request.method[..], &request.name[..]), (&b"tools/call"[..], "größe".as_bytes()));
+    assert_eq!(request.id, Some(RequestId { text: b"3".to_vec(), is_string: true }));
+    assert_eq!(request.excerpt, br#"{"name":"decoy","id":7}"#);
+
+    let response = one(
+        r#"{"result":{"content":[{"type":"image"},{"text":"a \"isError\":true"},{"text":"b"}],"error":{"code":1},
+        "structuredContent":{"isError":true}},"error":null,"id":9007199254740993}"#
+            .replace('\n', "")
+            .as_str(),
+    );
+    assert_eq!(response.answer, Some(Answer { text: br#"a "isError":true"#.to_vec(), ..Answer::default() }));
+    assert_eq!(response.id, Some(RequestId { text: b"9007199254740993".to_vec(), is_string: false }));
+}
+
+#[test]
+fn text_that_is_no_message_is_ignored_until_the_next_line() {
+    let deep = "[".repeat(100_000);
+    for junk in [
+        "Listening {\"id\":1}",
+        "{'id': 1}",
+        "{\"id\":1,\"result\":{\"a\":\"half",
+        "}{}",
+        "\"{}\"",
+        "{1:2}",
+        "{\"a\"}",
+        &deep,
+    ] {
+        let found = scan(format!("{junk}\n{{\"id\":2}}\n").as_bytes(), 7);
+        assert_eq!(found, [one("{\"id\":2}")], "{junk:.40}");
+    }
+}
+
+#[test]
+fn large_values_are_truncated_and_later_members_are_found() {
+    let blob = "x\\\"".repeat(100_000);
+    let text = format!(r#"{{"result":{{"content":[{{"text":"{blob}"}}],"isError":true}},"id":1}}"#);
+    let [message] = &scan(text.as_bytes(), 1000)[..] else { panic!() };
+    let answer = message.answer.as_ref().unwrap();
+    assert!(answer.is_tool_error && message.id.is_some());
+    assert_eq!(
+        (answer.text.len(), message.excerpt.len(), message.size),
+        (1600, MAX_EXCERPT, text.len() as u64)
+    );
+}
+
+/// JSON whose keys are those that the scanner looks for.
+fn any_json() -> impl Strategy<Value = Value> {
+    let keys =
+        &["id", "name", "method", "params", "result", "error", "isError", "content", "text", "code"][..];
+    let scalar = prop_oneof![
+        Just(Value::Null),
+        any::<bool>().prop_map(Value::from),
+        any::<i64>().prop_map(Value::from),
+        "[a\"\\\\{}\\[\\]\n,:ö🙂]{0,8}".prop_map(Value::from),
+        "[a\"\\\\\n]{30,60}".prop_map(Value::from),
+    ];
+    scalar.prop_recursive(4, 24, 4, move |inner| {
+        prop_oneof![
+            proptest::collection::vec(inner.clone(), 0..3).prop_map(Value::from),
+            proptest::collection::vec((proptest::sample::select(keys), inner), 0..4)
+                .prop_map(Value::from_iter),
+        ]
+    })
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 500, ..crate::base::lexer::seeded() })]
+
+    #[test]
+    fn batch_is_read_as_serde_reads_it(parts in proptest::array::uniform4(any_json()), length in 1..40usize) {
+        let [id, name, other, failed] = &parts;
+        let request = json!({ "id": id, "params": { "arguments": [other], "name": name }, "z": other });
+        let response = json!({ "id": 1, "result": { "extra": other, "isError": failed } });
+        let found = scan(json!([request, response]).to_string().as_bytes(), length);
+        prop_assert_eq!(found.len(), 2);
+        let text = match id {
+            Value::String(text) => Some(text.clone()),
+            Value::Bool(_) | Value::Number(_) => Some(id.to_string()),
+            _ => None,
+        };
+        prop_assert_eq!(&found[0].id, &text.map(|text| RequestId { text: text.into(), is_string: id.is_string() }));
+        prop_assert_eq!(&found[0].name[..], name.as_str().unwrap_or_default().as_bytes());
+        prop_assert_eq!(&found[0].excerpt, &json!([other]).to_string().into_bytes());
+        prop_assert_eq!(found[0].size as usize, request.to_string().len());
+        prop_assert_eq!(found[1].answer.as_ref().map(|answer| answer.is_tool_error), Some(*failed == json!(true)));
+    }
+
+    #[test]
+    fn damaged_text_gives_the_same_messages_for_any_split(
+        value in any_json(),
+        damage in proptest::collection::vec((any::<usize>(), proptest::sample::select(&b"{}[]\"\\:,x\n\xff"[..])), 0..4),
+        length in 1..9usize,
+    ) {
+        let mut text = json!({ "params": { "arguments": value }, "result": value }).to_string().into_bytes();
+        for (at, byte) in damage {
+            let at = at % text.len();
+            text[at] = byte;
+        }
+        text.extend_from_slice(b"\n{\"id\":2}");
+        let found = scan(&text, length);
+        prop_assert_eq!(found.last(), Some(&one("{\"id\":2}")));
+        prop_assert_eq!(found, scan(&text, usize::MAX));
+    }
+}

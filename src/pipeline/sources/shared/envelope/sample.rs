@@ -1,0 +1,739 @@
+//! Decides from a sample of records whether they are envelopes, and where they have their parts.
+//!
+//! * A field or the rest of a line is the log line if enough of its values parse as one. Names play no part.
+//! * A field is the time if nearly all its values are times in order, and the level if nearly all are levels.
+//! * Only the server needs the catalog of names, because its content cannot show it.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::OnceLock;
+
+use super::catalog::{CATALOG, Form};
+use super::fields::Fields;
+use super::layout::Part;
+use super::place::{FoundLine, LinePlace, Padding, fields, prefix_shape};
+use super::sampled_form::SampledForm;
+use super::service_prefix::names_servers;
+use super::signs::{Signs, level_of_document};
+use super::text_header;
+use crate::base::event::envelope::EnvelopeFields;
+use crate::base::event::{Level, Nanos, SECOND, json};
+use crate::base::lexer::export_line::is_whole_export_line;
+use crate::base::lexer::timestamp::{self, LineTime};
+use crate::base::sorting::{IntoMap as _, SharedSort as _};
+use crate::pipeline::grammar::key_aliases::{KeyRole, role};
+use crate::pipeline::grammar::line_shape::{is_frame, is_goroutine};
+
+/// The separators that may end a prefix, and the most parts that one may have.
+const SEPARATORS: [u8; 7] = *b" \t|;,:]";
+const MAX_PREFIX_PARTS: usize = 10;
+
+/// The records in which prefixes are tried, which costs a parse for each candidate.
+const PREFIX_SAMPLE: usize = 100;
+
+/// Fewer lines may start alike by chance.
+const MIN_CONSTANT_SAMPLE: usize = 5;
+
+/// The times that a number in an unknown field may stand for: 2001 to 2100.
+const PLAUSIBLE_TIMES: std::ops::Range<Nanos> = 1_000_000_000 * SECOND..4_100_000_000 * SECOND;
+
+/// The most envelopes around one line.
+const MAX_ENVELOPES: usize = 3;
+
+/// The most fields that tell writers apart.
+const MAX_WRITER_FIELDS: usize = 4;
+
+/// A record of the sample.
+struct SampledRecord<'a> {
+    text: &'a [u8],
+    fields: BTreeMap<String, FoundLine>,
+    /// Its signs without unwrapping.
+    own: Signs,
+}
+
+/// The evidence for one place.
+#[derive(Debug, Default)]
+struct Evidence {
+    /// The records that have the place, and those of them in which it has a log line or a continuation.
+    found: usize,
+    lines: usize,
+    continuations: usize,
+    /// The lines with a level or a call that their record does not show.
+    gains: usize,
+    score: usize,
+    /// The gains that are levels.
+    level_gains: usize,
+    /// The levels of the envelope and of the line, for each record that has both.
+    levels: Vec<(Level, Level)>,
+}
+
+impl Evidence {
+    fn collect(
+        records: &[SampledRecord<'_>],
+        line_of: impl Fn(&SampledRecord<'_>) -> Option<Vec<u8>>,
+    ) -> Evidence {
+        let mut evidence = Evidence::default();
+        for record in records {
+            let Some(signs) = line_of(record).map(|line| Signs::of(&line)) else { continue };
+            let is_line = signs.score() > 0;
+            let is_new = signs.level.is_some() && signs.level != record.own.level
+                || signs.has_call && !record.own.has_call;
+            evidence.found += 1;
+            evidence.lines += usize::from(is_line);
+            evidence.continuations += usize::from(signs.is_continuation && !is_line);
+            evidence.gains += usize::from(is_new);
+            evidence.score += signs.score();
+            evidence.level_gains += usize::from(signs.level.is_some() && signs.level != record.own.level);
+            evidence.levels.extend(record.own.level.zip(signs.level));
+        }
+        evidence
+    }
+
+    /// The levels of envelopes that a tenth of their lines contradict. If only the envelopes' vary, they are the real ones.
+    fn stream_levels(&self) -> BTreeSet<Level> {
+        let (mut outer, inner): (BTreeSet<_>, BTreeSet<_>) = self.levels.iter().copied().unzip();
+        if inner.len() == 1 && outer.len() > 1 {
+            return BTreeSet::new();
+        }
+
+        outer.retain(|level| {
+            let pairs = self.levels.iter().filter(|(outer, _)| outer == level);
+            10 * pairs.clone().filter(|(outer, inner)| outer != inner).count() >= pairs.count()
+        });
+        outer
+    }
+
+    /// Whether more than one in `share` of the `records` has a log line here. Continuations do not count.
+    fn exceeds(&self, share: usize, records: usize) -> bool {
+        share * self.lines > records - self.continuations
+    }
+}
+
+impl SampledForm {
+    /// Returns `None` for an ordinary log.
+    pub fn infer(sample: &[&[u8]], named: &EnvelopeFields) -> Option<SampledForm> {
+        let mut form = SampledForm::infer_outermost(sample, named)?;
+        form.add_inner(sample, MAX_ENVELOPES - 1);
+        Some(form)
+    }
+
+    /// Looks for up to `depth` further envelopes in the lines.
+    fn add_inner(&mut self, sample: &[&[u8]], depth: usize) {
+        if depth == 0 || self.lines == [LinePlace::Whole] {
+            return;
+        }
+        let lines =
+            Vec::from_iter(sample.iter().filter_map(|record| {
+                Some(self.line_of(&String::from_utf8_lossy(record))?.as_bytes().to_vec())
+            }));
+        let lines = Vec::from_iter(lines.iter().map(Vec::as_slice));
+        let Some(mut inner) = SampledForm::infer_outermost(&lines, &EnvelopeFields::default()) else {
+            return;
+        };
+
+        inner.add_inner(&lines, depth - 1);
+        self.description += &format!("; within that line, {}", inner.description);
+        self.inner = Some(Box::new(inner));
+    }
+
+    fn infer_outermost(sample: &[&[u8]], named: &EnvelopeFields) -> Option<SampledForm> {
+        let records = to_records(sample);
+        let is_automatic = *named == EnvelopeFields::default();
+        if records.is_empty()
+            || is_automatic
+                && 4 * records.iter().filter(|record| is_understood(record)).count() > records.len()
+        {
+            return None;
+        }
+
+        let listed = find_listed(&records);
+        let (mut lines, evidence) = match &named.line {
+            Some(name) => (vec![LinePlace::Field(name.clone())], evidence_of_field(&records, name)),
+            None if listed.is_some_and(|form| form.text.is_some()) => {
+                (vec![LinePlace::AfterHeader], Evidence::default())
+            }
+            None if names_servers(sample, |line| Signs::of(line).has_time) => {
+                (vec![LinePlace::AfterService], Evidence::default())
+            }
+            None => find_line_fields(&records)
+                .or_else(|| find_text_field(&records))
+                .or_else(|| find_field_with_frames(&records))
+                .or_else(|| find_listed_line(&records, listed?))
+                .or_else(|| find_prefix(&records))
+                .unwrap_or_default(),
+        };
+        let is_log = !lines.is_empty() || is_most(&records, |record| has_role(record, is_message_or_level));
+        let time = named.time.clone().or_else(|| find_time(&records).filter(|_| is_log));
+        let level = named.level.clone().or_else(|| find_level(&records).filter(|_| is_log || time.is_some()));
+        let has =
+            |name: &str| !lines.is_empty() && is_most(&records, |record| record.fields.contains_key(name));
+        let [server, container, stream] = [Part::Server, Part::Container, Part::Stream]
+            .map(|part| find_path(listed.unwrap_or(&CATALOG.unlisted), part, has));
+        let server = named.server.clone().or(server);
+        let stream = if lines.is_empty() { stream } else { stream.or_else(|| find_stream(&records)) };
+
+        let description = describe(&lines, [("time", &time), ("level", &level), ("server", &server)])?;
+        if lines.is_empty() {
+            lines.push(LinePlace::Whole);
+        }
+        let to_prefix = |record: &SampledRecord<'_>| {
+            let line = lines[0].find_rest(record.text).filter(|line| !line.is_blank(record.text))?;
+            Some(prefix_shape(record.text, &line).collect())
+        };
+        let has_prefix = matches!(lines[0], LinePlace::Rest { .. });
+        let prefixes = records.iter().filter(|_| has_prefix).filter_map(to_prefix).collect();
+        Some(SampledForm {
+            writer: find_writer_fields(&records, &lines, listed),
+            inner: None,
+            lines,
+            named: named.clone(),
+            time,
+            level,
+            server,
+            container,
+            stream,
+            listed: listed.map(|form| form.key().to_owned()),
+            resolved: OnceLock::new(),
+            stream_levels: evidence.stream_levels(),
+            prefixes,
+            description,
+        })
+    }
+}
+
+/// The fields that have the line, the time and the level in a sample of JSON records, even if their names are usual.
+pub fn find_fields(sample: &[&[u8]]) -> EnvelopeFields {
+    let records = to_records(sample);
+    let line =
+        find_line_fields(&records).or_else(|| find_text_field(&records)).and_then(|(places, _)| match places
+            .into_iter()
+            .next()?
+        {
+            LinePlace::Field(name) => Some(name),
+            LinePlace::Rest { .. } | LinePlace::AfterService | LinePlace::AfterHeader | LinePlace::Whole => {
+                None
+            }
+        });
+    let time = names(&records).into_iter().find(|name| has_times(&records, name));
+    let level = names(&records).into_iter().find(|name| has_levels(&records, name));
+    EnvelopeFields { line, time, level, server: None }
+}
+
+/// The fields beside `line` that tell the writers of a sample of JSON records apart.
+pub fn find_writers(sample: &[&[u8]], line: &str) -> Vec<String> {
+    find_writer_fields(&to_records(sample), &[LinePlace::Field(line.to_owned())], None)
+}
+
+/// Whether JSON records have the single lines of a stack trace, and are newest first. Only a sort can join these.
+pub fn has_reversed_trace(sample: &[&[u8]]) -> bool {
+    let records = to_records(sample);
+    let falls = |name: &String| {
+        has_times(&records, name) && times_in(&records, name).first() > times_in(&records, name).last()
+    };
+    find_field_with_frames(&records).is_some() && names(&records).iter().any(falls)
+}
+
+fn to_records<'a>(sample: &[&'a [u8]]) -> Vec<SampledRecord<'a>> {
+    let texts = sample.iter().filter(|text| !text.trim_ascii().is_empty());
+    let to_record = |text: &&'a [u8]| {
+        let mut own = Signs::of(text);
+        // `extract` finds a protocol message after any prefix.
+        own.has_call |= !text.starts_with(b"{") && memchr::memmem::find(text, br#"{"jsonrpc""#).is_some();
+        if text.starts_with(b"{") {
+            own.level = level_of_document(text);
+        }
+        SampledRecord { text, fields: fields(text).into_map(), own }
+    };
+    texts.map(to_record).collect()
+}
+
+/// Whether `parse` knows all about a record that has a log line: mcpp's own export, loguru's, a protocol
+/// message, and an application's report of a call.
+fn is_understood(record: &SampledRecord<'_>) -> bool {
+    is_whole_export_line(record.text)
+        || names_tool(record.text)
+        || ["record.level.name", "jsonrpc"].iter().any(|name| record.fields.contains_key(*name))
+}
+
+fn describe(lines: &[LinePlace], fields: [(&str, &Option<String>); 3]) -> Option<String> {
+    let line = (!lines.is_empty()).then(|| {
+        format!("the line is {}", Vec::from_iter(lines.iter().map(LinePlace::to_string)).join(" or "))
+    });
+    let others =
+        fields.into_iter().filter_map(|(part, name)| Some(format!("the {part} is in `{}`", name.as_ref()?)));
+    let parts = Vec::from_iter(line.into_iter().chain(others));
+    (!parts.is_empty()).then(|| parts.join(", "))
+}
+
+/// Whether at least nine in ten records pass a test.
+fn is_most(records: &[SampledRecord<'_>], test: impl Fn(&SampledRecord<'_>) -> bool) -> bool {
+    10 * records.iter().filter(|record| test(record)).count() >= 9 * records.len()
+}
+
+fn has_role(record: &SampledRecord<'_>, test: fn(KeyRole) -> bool) -> bool {
+    record.fields.keys().any(|name| role(name.as_bytes()).is_some_and(test))
+}
+
+fn is_message_or_level(role: KeyRole) -> bool {
+    matches!(role, KeyRole::Message(_) | KeyRole::Level(_))
+}
+
+/// The names of all fields, the outer ones first.
+fn names(records: &[SampledRecord<'_>]) -> Vec<String> {
+    let all = records.iter().flat_map(|record| &record.fields).map(|(name, found)| (name, found.range.start));
+    let mut first_places = BTreeMap::new();
+    for (name, start) in all {
+        first_places.entry(name).or_insert(start);
+    }
+
+    let mut names = Vec::from_iter(first_places);
+    names.shared_sort_by_key(|(name, start)| (name.matches('.').count(), *start));
+    names.into_iter().map(|(name, _)| name.clone()).collect()
+}
+
+fn value_of(record: &SampledRecord<'_>, name: &str) -> Option<Vec<u8>> {
+    Some(record.fields.get(name)?.to_text(record.text))
+}
+
+fn evidence_of_field(records: &[SampledRecord<'_>], name: &str) -> Evidence {
+    Evidence::collect(records, |record| value_of(record, name))
+}
+
+/// The field with the log lines, and any others that records have in its place, as for text and for JSON.
+fn find_line_fields(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Evidence)> {
+    let has_message = is_most(records, |record| has_role(record, |role| matches!(role, KeyRole::Message(_))));
+    let is_object = |name: &str| {
+        let mut values = records.iter().filter_map(|record| Some((record.text, record.fields.get(name)?)));
+        values.all(|(text, found)| !found.is_escaped && text.get(found.range.start) == Some(&b'{'))
+    };
+    let has_level = is_most(records, |record| record.own.level.is_some());
+    let rank_as_message = |name: String| match role(name.as_bytes()) {
+        Some(KeyRole::Message(rank)) => Some((rank, name)),
+        _ => None,
+    };
+    let message = names(records).into_iter().filter_map(rank_as_message).min().map(|(_, name)| name);
+    // An object beside a message describes the record's subject, such as a request. So does a text, beside a level too.
+    let is_subject = |name: &String| {
+        let is_message =
+            Some(name) == message.as_ref() || matches!(role(name.as_bytes()), Some(KeyRole::Log));
+        has_message && (is_object(name) || has_level && !is_message)
+    };
+    let mut candidates = Vec::new();
+    for name in names(records).into_iter().filter(|name| !is_subject(name)) {
+        let evidence = evidence_of_field(records, &name);
+        if evidence.lines > 0 {
+            // An object may be a further envelope around a text.
+            let rank = if is_object(&name) { evidence.score } else { 4 * evidence.score };
+            candidates.push((rank, name, evidence));
+        }
+    }
+    candidates.shared_sort_by_key(|(rank, ..)| Reverse(*rank));
+
+    let mut chosen: Vec<String> = Vec::new();
+    for (_, name, evidence) in candidates {
+        let has = |record: &SampledRecord<'_>, name: &String| record.fields.contains_key(name);
+        let is_alternative =
+            !records.iter().any(|record| has(record, &name) && chosen.iter().any(|other| has(record, other)));
+        if chosen.is_empty() || is_alternative && evidence.exceeds(2, evidence.found) {
+            chosen.push(name);
+        }
+    }
+    // A shipper that parses JSON lines leaves the others as text, and they may have no headers.
+    let is_other_text = |name: &String| {
+        let has = |record: &SampledRecord<'_>, name: &String| record.fields.contains_key(name);
+        matches!(role(name.as_bytes()), Some(KeyRole::Message(_) | KeyRole::Log))
+            && !records
+                .iter()
+                .any(|record| has(record, name) && chosen.iter().any(|other| has(record, other)))
+    };
+    let other_text = names(records).into_iter().find(is_other_text).filter(|_| !chosen.is_empty());
+    chosen.extend(other_text);
+    let evidence = Evidence::collect(records, |record| chosen.iter().find_map(|name| value_of(record, name)));
+
+    // An application's own records have levels of their own, and may quote a log line now and then.
+    let own_levels = BTreeSet::from_iter(records.iter().filter_map(|record| record.own.level));
+    let share = match own_levels.len() {
+        0 => 4,
+        1 | 2 if !evidence.stream_levels().is_empty() => 3,
+        _ => 2,
+    };
+    evidence
+        .exceeds(share, records.len())
+        .then(|| (chosen.into_iter().map(LinePlace::Field).collect(), evidence))
+}
+
+/// The catalog's form that the records have, if that has a record on each line.
+fn find_listed(records: &[SampledRecord<'_>]) -> Option<&'static Form> {
+    let mut forms = CATALOG.exports.iter().filter(|form| form.has_record_per_line());
+    if let Some(fields) = Fields::parse(&String::from_utf8_lossy(records[0].text)) {
+        return forms.find(|form| form.text.is_none() && form.fits(&fields));
+    }
+
+    let lines = Vec::from_iter(records.iter().map(|record| String::from_utf8_lossy(record.text)));
+    let head = lines.join("\n");
+    forms.find(|form| {
+        // `fits` overlooks colours, but a header that has them cannot be cut off.
+        form.text.as_ref().is_some_and(|pattern| {
+            text_header::fits(&head, pattern.get(), form)
+                && lines.iter().any(|line| pattern.get().is_match(line))
+        })
+    })
+}
+
+/// The first path at which a form may have a part, and that passes a test.
+fn find_path(form: &Form, part: Part, has: impl Fn(&str) -> bool) -> Option<String> {
+    form.layout.names(part).find_map(|name| {
+        let inside = form.layout.inside.iter().map(|object| format!("{object}.{name}"));
+        std::iter::once(name.to_owned()).chain(inside).find(|path| has(path))
+    })
+}
+
+/// The field in which the catalog expects the line, for lines that show no sign of a log. If records have different ones, as for
+/// text and for JSON, all of them.
+fn find_listed_line(records: &[SampledRecord<'_>], listed: &Form) -> Option<(Vec<LinePlace>, Evidence)> {
+    let is_text =
+        |name: &str| is_most(records, |record| record.fields.get(name).is_some_and(|found| found.is_escaped));
+    if let Some(name) = find_path(listed, Part::Line, is_text) {
+        let evidence = evidence_of_field(records, &name);
+        return Some((vec![LinePlace::Field(name)], evidence));
+    }
+
+    // The `log` of the Elastic Common Schema is metadata.
+    let is_used =
+        |name: &&str| *name != "log" && records.iter().any(|record| record.fields.contains_key(*name));
+    let names = Vec::from_iter(listed.layout.names(Part::Line).filter(is_used));
+    let evidence = Evidence::collect(records, |record| names.iter().find_map(|name| value_of(record, name)));
+
+    let places = names.iter().map(|name| LinePlace::Field((*name).to_owned())).collect();
+    let tenths_needed = if listed.layout.blank_without.is_empty() { 9 } else { 5 };
+    (10 * evidence.found >= tenths_needed * records.len()).then_some((places, evidence))
+}
+
+/// The fields beside the line that tell writers apart: those with a usual name, however few writers the sample has, and any other
+/// text that every record has, if it names a log file or has several values, but few. A `listed` form finds the usual names itself.
+fn find_writer_fields(
+    records: &[SampledRecord<'_>],
+    lines: &[LinePlace],
+    listed: Option<&Form>,
+) -> Vec<String> {
+    let is_beside = |name: &String| {
+        let is_other = |line: &String| name != line && !name.starts_with(&format!("{line}."));
+        lines.iter().all(|place| matches!(place, LinePlace::Field(line) if is_other(line)))
+    };
+    let is_name = |value: &Vec<u8>| {
+        // The test for digits also rejects an empty value, so a column that is empty in stack frames identifies no writer.
+        !value.starts_with(b"{")
+            && !value.iter().all(u8::is_ascii_digit)
+            && Level::parse(value).is_none()
+            && timestamp::parse_time(value).is_none()
+    };
+    let names_writers = |name: &String| {
+        let values: Option<BTreeSet<_>> = records.iter().map(|record| value_of(record, name)).collect();
+        values.is_some_and(|values| {
+            let are_few = (2..=records.len() / 4).contains(&values.len());
+            are_few && values.iter().all(is_name) || values.iter().all(|value| value.ends_with(b".log"))
+        })
+    };
+    let has_usual_name = |name: &String| {
+        let layout = &CATALOG.unlisted.layout;
+        layout
+            .names(Part::Writer)
+            .chain(layout.names(Part::Pod))
+            .any(|usual| usual.eq_ignore_ascii_case(name))
+            && is_most(records, |record| record.fields.get(name).is_some_and(|found| found.is_escaped))
+    };
+
+    let (mut fields, others): (Vec<String>, Vec<String>) = names(records)
+        .into_iter()
+        .filter(is_beside)
+        .partition(|name| listed.is_none() && has_usual_name(name));
+    fields.extend(others.into_iter().filter(names_writers).take(MAX_WRITER_FIELDS));
+    fields
+}
+
+/// The only field of running text, if the records have times but no levels of their own, and it has some sign of a log.
+/// Many programs print few lines that have a header.
+fn find_text_field(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Evidence)> {
+    let has_message = is_most(records, |record| has_role(record, |role| matches!(role, KeyRole::Message(_))));
+    let own_levels = BTreeSet::from_iter(records.iter().filter_map(|record| record.own.level));
+    let all = names(records);
+    if own_levels.len() > usize::from(!has_message) || !all.iter().any(|name| has_times(records, name)) {
+        return None;
+    }
+
+    let is_text = |name: &&String| {
+        let is_string =
+            |record: &SampledRecord<'_>| record.fields.get(*name).is_some_and(|found| found.is_escaped);
+        let values = records.iter().filter_map(|record| value_of(record, name));
+        let sentences = BTreeSet::from_iter(values.filter(|value| value.contains(&b' ')));
+        is_most(records, is_string) && sentences.len() > 2 && !has_times(records, name)
+    };
+    let [name] = Vec::from_iter(all.iter().filter(is_text))[..] else { return None };
+    let evidence = evidence_of_field(records, name);
+    let values = Vec::from_iter(records.iter().filter_map(|record| value_of(record, name)));
+    let is_log = evidence.lines > 0 || values.iter().any(|value| hints_at_log(value));
+    is_log.then(|| (vec![LinePlace::Field(name.clone())], evidence))
+}
+
+/// The records' message or other text, if it is a single line of a stack trace in some. An application would keep its trace in
+/// one record, so a shipper has cut this output into lines. That shows nothing about the levels that it has added.
+fn find_field_with_frames(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Evidence)> {
+    let is_message = |role| matches!(role, KeyRole::Message(_) | KeyRole::Log);
+    let has_message = is_most(records, |record| has_role(record, |role| matches!(role, KeyRole::Message(_))));
+    let is_line = |name: &String| {
+        let values = Vec::from_iter(records.iter().filter_map(|record| value_of(record, name)));
+        (!has_message || role(name.as_bytes()).is_some_and(is_message))
+            && is_most(records, |record| record.fields.get(name).is_some_and(|found| found.is_escaped))
+            && values.iter().any(|text| is_trace_line(text))
+            // A field that names each record's caller has nothing but frames.
+            && values.iter().any(|text| text.first().is_some_and(u8::is_ascii_graphic))
+    };
+
+    let name = names(records).into_iter().find(is_line)?;
+    Some((vec![LinePlace::Field(name)], Evidence::default()))
+}
+
+/// Whether a text is one line that occurs only in the middle of a stack trace.
+fn is_trace_line(text: &[u8]) -> bool {
+    let line = text.trim_ascii_end();
+    let rest = line.trim_ascii_start();
+    !line.contains(&b'\n') && (rest.len() < line.len() && is_frame(rest) || is_goroutine(line))
+}
+
+/// Whether a text without a header is part of a stack trace, or may report a tool call.
+fn hints_at_log(text: &[u8]) -> bool {
+    let has = |word: &&str| memchr::memmem::find(text, word.as_bytes()).is_some();
+    ["Traceback (", "    at ", "\tat ", "jsonrpc", "tools/call", "tool_call"].iter().any(has)
+}
+
+/// The prefix of nearly all lines after which the most is understood, if that is clearly more than with it.
+fn find_prefix(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Evidence)> {
+    let records = &records[..records.len().min(PREFIX_SAMPLE)];
+    if records.iter().any(|record| json::is_object(record.text)) {
+        return None;
+    }
+    let understood =
+        records.iter().filter(|record| record.own.level.is_some() || record.own.has_call).count();
+    let is_varied = BTreeSet::from_iter(records.iter().filter_map(|record| record.own.level)).len() > 1;
+    let has_own_format = is_varied && 2 * understood > records.len();
+
+    let has_headers =
+        2 * records.iter().filter(|record| record.own.level.is_some() && record.own.has_time).count()
+            > records.len();
+
+    let mut best: Option<((usize, Reverse<usize>), LinePlace, Evidence)> = None;
+    for place in prefix_places() {
+        let is_constant = !has_headers && is_constant_prefix(records, &place);
+        let is_candidate = is_constant || !has_own_format && have_prefix(records, &place);
+        if !is_candidate
+            || adds_nothing(records, &place)
+            || records.iter().any(|record| cuts_time(record.text, &place))
+        {
+            continue;
+        }
+
+        let evidence =
+            Evidence::collect(records, |record| Some(place.find_rest(record.text)?.to_text(record.text)));
+        // After a whole header, a call is the message and no further line.
+        let gains = if has_headers { evidence.level_gains } else { evidence.gains };
+        let is_clear = evidence.exceeds(4, records.len()) && gains >= 2 && 10 * gains >= evidence.lines;
+        let hides_log =
+            evidence.gains > 0 || evidence.continuations >= 2 || 2 * evidence.lines > records.len();
+        // Without its indentation, a continuation may look like a line.
+        let is_aligned = matches!(place, LinePlace::Rest { padding: Padding::Aligned, .. });
+        let length =
+            records.iter().find_map(|record| place.find_rest(record.text)).map_or(0, |line| line.range.start);
+        let rank =
+            ((2 * evidence.score + evidence.continuations) >> usize::from(is_aligned), Reverse(length));
+        if (is_clear || is_constant && hides_log) && best.as_ref().is_none_or(|(best, ..)| rank > *best) {
+            best = Some((rank, place, evidence));
+        }
+    }
+    best.map(|(_, place, evidence)| (vec![place], evidence))
+}
+
+/// Whether at most one record in twenty lacks a place.
+fn have_prefix(records: &[SampledRecord<'_>], place: &LinePlace) -> bool {
+    let mut lacking = records
+        .iter()
+        .filter(|record| record.text.starts_with(b" ") || place.find_rest(record.text).is_none());
+    lacking.nth(records.len() / 20).is_none()
+}
+
+/// Whether an aligned place gives the same lines as the one with a single space, which outranks it.
+fn adds_nothing(records: &[SampledRecord<'_>], place: &LinePlace) -> bool {
+    let LinePlace::Rest { separator, count, padding: Padding::Aligned } = *place else { return false };
+    let other = LinePlace::Rest { separator, count, padding: Padding::One };
+    let range_at = |place: &LinePlace, text| place.find_rest(text).map(|line| line.range);
+    records.iter().all(|record| range_at(place, record.text) == range_at(&other, record.text))
+}
+
+/// Whether a place is between the date and the time of day.
+fn cuts_time(record: &[u8], place: &LinePlace) -> bool {
+    let Some(start) = place.find_rest(record).map(|line| line.range.start) else { return false };
+    let date = start.checked_sub("2026-01-27 ".len());
+    date.and_then(|date| timestamp::parse_time_prefix(&record[date..]))
+        .is_some_and(|(_, length)| length > "2026-01-27 ".len())
+}
+
+fn prefix_places() -> impl Iterator<Item = LinePlace> {
+    [Padding::One, Padding::Aligned].into_iter().flat_map(|padding| {
+        let of = move |separator| {
+            (1..=MAX_PREFIX_PARTS).map(move |count| LinePlace::Rest { separator, count, padding })
+        };
+        SEPARATORS.into_iter().flat_map(of)
+    })
+}
+
+/// Whether all lines have the same text before a place, apart from digits, and that is a name and no part of a header.
+fn is_constant_prefix(records: &[SampledRecord<'_>], place: &LinePlace) -> bool {
+    let prefix_of = |record: &SampledRecord<'_>| {
+        Some(Vec::from_iter(prefix_shape(record.text, &place.find_rest(record.text)?)))
+    };
+    let Some(first) = prefix_of(&records[0]).filter(|_| records.len() >= MIN_CONSTANT_SAMPLE) else {
+        return false;
+    };
+    let words = Vec::from_iter(first.split(|byte| !byte.is_ascii_alphabetic()).filter(|word| word.len() > 1));
+    let has_text = |record: &&SampledRecord<'_>| {
+        place.find_rest(record.text).is_some_and(|line| !line.is_blank(record.text))
+    };
+    !words.is_empty()
+        && 2 * records.iter().filter(has_text).count() > records.len()
+        && words.iter().all(|word| Level::parse(word).is_none())
+        && records.iter().all(|record| prefix_of(record).as_ref() == Some(&first))
+}
+
+/// The field with the times, if `parse` finds none.
+fn find_time(records: &[SampledRecord<'_>]) -> Option<String> {
+    let has_own = |record: &SampledRecord<'_>| {
+        let is_time = |name: &&String| matches!(role(name.as_bytes()), Some(KeyRole::Time(_)));
+        let is_text = !record.text.starts_with(b"{");
+        is_text && record.own.has_time
+            || record.fields.keys().filter(is_time).any(|name| time_of(record, name).is_some())
+    };
+    names(records).into_iter().filter(|_| !records.iter().any(has_own)).find(|name| has_times(records, name))
+}
+
+/// A time with its date. Only its order matters here, so the zone does not.
+fn time_of(record: &SampledRecord<'_>, name: &str) -> Option<Nanos> {
+    match timestamp::parse_time(&value_of(record, name)?)? {
+        LineTime::Known(time) | LineTime::Local(time) => {
+            Some(time).filter(|time| PLAUSIBLE_TIMES.contains(time))
+        }
+        LineTime::NoYear { of_day, .. } | LineTime::Unordered(_, of_day) => Some(of_day),
+        LineTime::OfDay(_) => None,
+    }
+}
+
+fn times_in(records: &[SampledRecord<'_>], name: &str) -> Vec<Nanos> {
+    records.iter().filter_map(|record| time_of(record, name)).collect()
+}
+
+/// Whether a field has times that mostly rise or mostly fall. A constant is a start time or an id, unless the sample is
+/// too small to tell.
+fn has_times(records: &[SampledRecord<'_>], name: &str) -> bool {
+    let times = times_in(records, name);
+    let rises = times.windows(2).filter(|pair| pair[0] < pair[1]).count();
+    let falls = times.windows(2).filter(|pair| pair[0] > pair[1]).count();
+    let is_ordered = 3 * rises.min(falls) <= rises.max(falls) && (rises + falls > 0 || times.len() < 3);
+    !times.is_empty() && 10 * times.len() >= 9 * records.len() && is_ordered
+}
+
+/// A field whose values are streams, such as `source` of Docker's log drivers.
+fn find_stream(records: &[SampledRecord<'_>]) -> Option<String> {
+    let has_stream = |record: &SampledRecord<'_>, name: &str| {
+        value_of(record, name).is_some_and(|value| value == b"stdout" || value == b"stderr")
+    };
+    // A record whose line is an object may have any field inside that.
+    let mut outer = names(records).into_iter().filter(|name| !name.contains('.'));
+    outer.find(|name| is_most(records, |record| has_stream(record, name)))
+}
+
+/// The field with the levels, if `parse` finds none.
+fn find_level(records: &[SampledRecord<'_>]) -> Option<String> {
+    let has_own = records.iter().any(|record| record.own.level.is_some());
+    names(records).into_iter().filter(|_| !has_own).find(|name| has_levels(records, name))
+}
+
+/// Whether a field has levels. A record's subject may have a `kind` such as `critical`, so the name must fit, or else the
+/// field must be at the top and also have ordinary levels.
+fn has_levels(records: &[SampledRecord<'_>], name: &str) -> bool {
+    let level_of = |record: &SampledRecord<'_>| Level::parse(value_of(record, name)?.trim_ascii());
+    let has_fitting_name = ["lev", "lvl", "sev"].iter().any(|part| name.to_lowercase().contains(part));
+    let is_ordinary =
+        !name.contains('.') && records.iter().filter_map(level_of).any(|level| level < Level::Warn);
+    (has_fitting_name || is_ordinary) && is_most(records, |record| level_of(record).is_some())
+}
+
+/// Whether a JSON record has a member that is about a tool. It then reports a call itself, whatever texts it quotes.
+pub(crate) fn names_tool(record: &[u8]) -> bool {
+    let mut is_found = false;
+    json::members(record, |member| {
+        let key = &record[member.key.0..member.key.1];
+        // A `toolchain` or a `toolkit` is none.
+        let ends_word =
+            |rest: &[u8]| !rest.first().is_some_and(u8::is_ascii_lowercase) || matches!(rest, b"s" | b"name");
+        is_found |= key
+            .windows(4)
+            .enumerate()
+            .any(|(at, part)| part.eq_ignore_ascii_case(b"tool") && ends_word(&key[at + 4..]));
+    });
+    is_found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The description for twelve records, in which `LINE`, `LEVEL` and `N` are replaced.
+    fn decide(layout: &str) -> Option<String> {
+        let record = |n: usize| {
+            let level = if n.is_multiple_of(4) { "ERROR" } else { "INFO" };
+            let line = format!("2026-03-10 03:00:{n:02},123 - shop - {level} - order {n} stored");
+            layout.replace("LINE", &line).replace("LEVEL", level).replace("{N}", &format!("{n:02}"))
+        };
+        let records = Vec::from_iter((0..12).map(record));
+        let sample = Vec::from_iter(records.iter().map(String::as_bytes));
+        SampledForm::infer(&sample, &EnvelopeFields::default()).map(|layout| layout.description)
+    }
+
+    #[test]
+    fn parts_are_found_by_their_content() {
+        for (layout, expected) in [
+            (r#"{"timestamp":"2026-03-10T03:00:{N}Z","message":"LINE"}"#, "the line is in `message`"),
+            (
+                r#"{"a":{"b":"LINE","c":17731116{N}},"app":"x"}"#,
+                "the line is in `a.b`, the time is in `a.c`, the server is in `app`",
+            ),
+            (r#"{"level":"error","x":"LINE"}"#, "the line is in `x`"),
+            (
+                r#"{"msg":"stored","at":"2026-03-10T03:00:{N}Z","sv":"LEVEL"}"#,
+                "the time is in `at`, the level is in `sv`",
+            ),
+            (r#"host=a text="LINE""#, "the line is in `text`"),
+            ("node-7 stdout LINE", "the line is after word 2"),
+            ("a;b;LINE", "the line is after separator 2 (';')"),
+        ] {
+            assert_eq!(decide(layout).as_deref(), Some(expected), "{layout}");
+        }
+    }
+
+    #[test]
+    fn an_applications_own_log_is_no_envelope() {
+        for layout in [
+            "LINE",
+            r#"{"time":17731116{N},"level":"LEVEL","msg":"stored","req":{"time":1,"msg":"a"}}"#,
+            "order {N} stored",
+        ] {
+            assert_eq!(decide(layout), None, "{layout}");
+        }
+
+        let record = |n: usize| {
+            let message = if n.is_multiple_of(5) { "ERROR: the child has failed" } else { "order stored" };
+            format!(r#"{{"time":1773111600,"level":"info","msg":"{message}"}}"#)
+        };
+        let records = Vec::from_iter((0..20).map(record));
+        let sample = Vec::from_iter(records.iter().map(String::as_bytes));
+        assert!(SampledForm::infer(&sample, &EnvelopeFields::default()).is_none());
+    }
+}

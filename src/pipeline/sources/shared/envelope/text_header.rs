@@ -1,0 +1,74 @@
+//! The header that a service's command puts before each line.
+
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
+
+use regex::Regex;
+
+use super::catalog::Form;
+use super::fields::{Fields, Value};
+use crate::base::event::Level;
+use crate::base::lexer::ansi;
+
+/// The lines that may precede an export, such as a prompt or a command's messages.
+pub(crate) const MAX_LEADING_LINES: usize = 3;
+
+static LABEL: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r#"([0-9A-Za-z_]+)=("(?:[^"\\]|\\.)*")"#).expect("the pattern is valid"));
+
+/// The number of lines that decide the form.
+const SAMPLE_LINES: usize = 50;
+
+/// Whether a line may stand above the first record.
+pub(crate) fn is_title(form: &Form, line: &str) -> bool {
+    line.trim().is_empty() || form.title.as_ref().is_some_and(|title| title.get().is_match(line))
+}
+
+/// Removes the colours of a header. `parse` would remove those of the line anyway.
+pub(crate) fn without_colours(text: String) -> String {
+    if !text.contains(char::from(ansi::ESC)) {
+        return text;
+    }
+    let mut plain = Vec::new();
+    ansi::strip_into(text.as_bytes(), &mut plain);
+    String::from_utf8_lossy(&plain).into_owned()
+}
+
+/// Whether one of the first lines has the form, and so does every other one that starts with the same date and `T`.
+pub(crate) fn fits(head: &str, pattern: &Regex, form: &Form) -> bool {
+    let head = &without_colours(head.to_owned());
+    let lines = head.lines().skip_while(|line| is_title(form, line)).take(SAMPLE_LINES);
+    let Some(first) = lines.clone().take(MAX_LEADING_LINES + 1).position(|line| pattern.is_match(line))
+    else {
+        return false;
+    };
+    let date = lines.clone().nth(first).and_then(|line| line.get(.."2026-01-27T".len()));
+    let Some(date) = date else { return false };
+    let all: Option<Vec<_>> =
+        lines.filter(|line| line.starts_with(date)).map(|line| pattern.captures(line)).collect();
+    let Some(all) = all else { return false };
+    // A server's own line has a level or any word where these have the name of a stream, which repeats or has an id.
+    let streams = Vec::from_iter(
+        all.iter().filter_map(|found| Some((found.name("logStream")?.as_str(), &found["line"]))),
+    );
+    let repeat = 3 * BTreeSet::from_iter(streams.iter().map(|(name, _)| name)).len() <= streams.len();
+    streams.iter().all(|(name, line)| {
+        Level::parse(name.as_bytes()).is_none()
+            && (repeat || line.starts_with('{') || !name.chars().all(char::is_alphabetic))
+    }) && form.evidence.as_ref().is_none_or(|evidence| evidence.get().is_match(head))
+}
+
+/// The parts of a line's header, and its rest as `line`.
+pub(crate) fn fields_of<'p>(line: &str, pattern: &'p Regex) -> Option<Fields<'p>> {
+    let found = pattern.captures(line)?;
+    let mut fields = Fields::default();
+    for label in LABEL.captures_iter(found.name("labels").map_or("", |labels| labels.as_str())) {
+        fields.insert(
+            label[1].to_owned(),
+            Value::parse(&label[2]).unwrap_or(Value::text(&label[2])).into_owned(),
+        );
+    }
+    let names = pattern.capture_names().flatten().filter(|name| *name != "labels");
+    names.for_each(|name| fields.insert(name, Value::text(found[name].to_owned())));
+    Some(fields)
+}

@@ -1,0 +1,45 @@
+//! The output that the readers of documents, tables and text share, and their limit.
+
+use std::borrow::Cow;
+use std::io::{self, BufRead, Read as _};
+
+use crate::pipeline::sources::shared::decode::mention_invalid_bytes;
+use crate::pipeline::sources::shared::envelope::fields::Fields;
+
+/// Limit on one record. The services' own limits are 1 MiB or less.
+pub(super) const MAX_RECORD: usize = 16 << 20;
+
+/// A part of an export.
+#[derive(Debug, PartialEq)]
+pub(super) enum Piece<'a> {
+    Record(Fields<'a>),
+    /// A document's members beside its records.
+    Summary(Fields<'static>),
+    /// Text between the records.
+    Stray(String),
+    /// A record or document that is cut or invalid.
+    Damaged,
+}
+
+/// Receives the pieces. An error ends the reading.
+pub(super) type PieceSink<'a> = &'a mut dyn FnMut(Piece<'_>) -> io::Result<()>;
+
+pub(super) fn too_long() -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, format!("a record is longer than {} MiB", MAX_RECORD >> 20))
+}
+
+/// Appends a line with its end. Returns `false` at the end of the input.
+pub(super) fn read_line(input: &mut dyn BufRead, text: &mut Vec<u8>) -> io::Result<bool> {
+    let length = input.take(MAX_RECORD as u64 + 1).read_until(b'\n', text)?;
+    if text.len() > MAX_RECORD { Err(too_long()) } else { Ok(length > 0) }
+}
+
+/// Removes the line end, and replaces the bytes that are not UTF-8.
+pub(super) fn decode_text(text: &[u8]) -> Cow<'_, str> {
+    if let Ok(text) = str::from_utf8(text) {
+        return text.trim_end_matches(['\r', '\n']).into();
+    }
+
+    mention_invalid_bytes("an export");
+    String::from_utf8_lossy(text).trim_end_matches(['\r', '\n']).to_owned().into()
+}

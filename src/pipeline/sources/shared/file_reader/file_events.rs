@@ -1,0 +1,243 @@
+//! File change notifications.
+
+use std::collections::{HashMap, HashSet};
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use notify::{RecommendedWatcher, RecursiveMode, Watcher as _};
+use tokio::runtime::Handle;
+
+use super::file_position::FileId;
+use crate::pipeline::sources::shared::Shutdown;
+
+/// Capacity of the event queue.
+const QUEUE_CAPACITY: usize = 1024;
+
+/// Maximum number of distinct paths kept while the queue is full.
+const MAX_OVERFLOW_PATHS: usize = 16 * 1024;
+
+/// Number of watched directories from which removed ones are forgotten. Each container has its own.
+const MIN_DIRS_TO_SWEEP: usize = 64;
+
+/// The events that did not fit in the queue.
+#[derive(Default)]
+struct EventOverflow {
+    paths: HashSet<PathBuf>,
+    /// Events were dropped, here or in the kernel.
+    lost: bool,
+}
+
+fn lock(overflow: &Mutex<EventOverflow>) -> MutexGuard<'_, EventOverflow> {
+    overflow.lock().unwrap_or_else(|e| e.into_inner())
+}
+
+/// Passes a notification to the reader without blocking.
+fn enqueue(event: notify::Event, queue: &SyncSender<FileEvent>, overflow: &Mutex<EventOverflow>) {
+    if event.need_rescan() {
+        lock(overflow).lost = true;
+    } else if !event.kind.is_access()
+        && let Err(TrySendError::Full(FileEvent::Paths(paths))) =
+            queue.try_send(FileEvent::Paths(event.paths))
+    {
+        let mut overflow = lock(overflow);
+        if overflow.paths.len() < MAX_OVERFLOW_PATHS {
+            overflow.paths.extend(paths);
+        } else {
+            overflow.lost = true;
+        }
+    }
+}
+
+/// Why a wait ended.
+#[derive(Debug)]
+pub(super) enum WakeReason {
+    /// Shutdown was requested.
+    Stop,
+    /// The wait timed out, or a `Waker` ended it.
+    Timeout,
+    /// These paths were written to, created or renamed.
+    Written(Vec<PathBuf>),
+}
+
+enum FileEvent {
+    Stop,
+    Wake,
+    Paths(Vec<PathBuf>),
+}
+
+/// Wakes the file reader from another thread.
+pub(crate) struct Waker(SyncSender<FileEvent>);
+
+impl Waker {
+    /// Ends a wait.
+    pub(crate) fn wake(&self) {
+        // If the channel is full, the reader wakes up anyway.
+        let _ = self.0.try_send(FileEvent::Wake);
+    }
+}
+
+/// Watches directories. Only sleeps if file notifications are unavailable.
+pub(super) struct DirWatcher {
+    notify: Option<RecommendedWatcher>,
+    /// The directory that each path named when it was watched.
+    dirs: HashMap<PathBuf, Option<FileId>>,
+    /// The size of `dirs` at which the removed ones are dropped.
+    sweep_at: usize,
+    has_unwatched: bool,
+    events: Receiver<FileEvent>,
+    overflow: Arc<Mutex<EventOverflow>>,
+    /// Keeps the channel open.
+    sender: SyncSender<FileEvent>,
+}
+
+impl DirWatcher {
+    /// Creates a watcher that wakes on shutdown. With `once`, nothing is watched.
+    pub(super) fn new(once: bool, mut shutdown: Shutdown, handle: &Handle) -> DirWatcher {
+        let (sender, events) = sync_channel(QUEUE_CAPACITY);
+        let stop = sender.clone();
+        handle.spawn(async move {
+            // An error means that the engine dropped the sender, which also counts as shutdown.
+            while !*shutdown.borrow() && shutdown.changed().await.is_ok() {}
+            while let Err(TrySendError::Full(_)) = stop.try_send(FileEvent::Stop) {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        });
+        let overflow = Arc::<Mutex<EventOverflow>>::default();
+        let (queue, spare) = (sender.clone(), overflow.clone());
+        let notify = (!once).then(|| {
+            notify::recommended_watcher(move |event: notify::Result<notify::Event>| {
+                let Ok(event) = event else { return };
+                enqueue(event, &queue, &spare);
+            })
+        });
+        let notify = match notify {
+            Some(Err(cause)) => {
+                tracing::warn!(
+                    %cause,
+                    "file notifications are unavailable; polling files every second; \
+                     check the sysctl fs.inotify.max_user_instances and `ulimit -n`"
+                );
+                None
+            }
+            other => other.and_then(Result::ok),
+        };
+        DirWatcher {
+            notify,
+            dirs: HashMap::new(),
+            sweep_at: MIN_DIRS_TO_SWEEP,
+            has_unwatched: false,
+            events,
+            overflow,
+            sender,
+        }
+    }
+
+    /// Whether file notifications are available.
+    pub(super) fn has_notifications(&self) -> bool {
+        self.notify.is_some()
+    }
+
+    /// Whether a directory could not be watched, as at the system's limit on watches.
+    pub(super) fn has_unwatched(&self) -> bool {
+        self.has_unwatched
+    }
+
+    /// Whether events were dropped since the last call.
+    pub(super) fn take_lost(&self) -> bool {
+        std::mem::take(&mut lock(&self.overflow).lost)
+    }
+
+    /// Returns a handle that wakes this watcher.
+    pub(super) fn waker(&self) -> Waker {
+        Waker(self.sender.clone())
+    }
+
+    /// Watches the parent directory of `path`.
+    pub(super) fn watch(&mut self, path: &Path) {
+        let Some(notify) = &mut self.notify else { return };
+        let dir = match path.parent() {
+            Some(dir) if !dir.as_os_str().is_empty() => dir,
+            _ => Path::new("."),
+        };
+        if self.dirs.len() >= self.sweep_at {
+            for (removed, _) in self.dirs.extract_if(|dir, _| !dir.exists()) {
+                // Fails harmlessly if the watch has ended already.
+                drop(notify.unwatch(&removed));
+            }
+            self.sweep_at = MIN_DIRS_TO_SWEEP.max(2 * self.dirs.len());
+        }
+        let id = FileId::from_path(dir);
+        match self.dirs.insert(dir.to_owned(), id) {
+            Some(old) if old == id => return,
+            // The watch of a removed directory has ended already.
+            Some(_) => drop(notify.unwatch(dir)),
+            None => {}
+        }
+        if let Err(cause) = notify.watch(dir, RecursiveMode::NonRecursive) {
+            tracing::warn!(path = %dir.display(), %cause, "cannot watch directory; polling it instead");
+            self.has_unwatched = true;
+        }
+    }
+
+    /// Waits for the first event.
+    pub(super) fn wait(&self, timeout: Duration) -> WakeReason {
+        match self.events.recv_timeout(timeout) {
+            Ok(FileEvent::Paths(paths)) => WakeReason::Written(paths),
+            Ok(FileEvent::Stop) | Err(RecvTimeoutError::Disconnected) => WakeReason::Stop,
+            Ok(FileEvent::Wake) | Err(RecvTimeoutError::Timeout) => WakeReason::Timeout,
+        }
+    }
+
+    /// Drains the queued paths. Discards stop events; the caller checks the shutdown signal itself.
+    pub(super) fn drain(&self) -> Vec<PathBuf> {
+        let mut all = std::mem::take(&mut lock(&self.overflow).paths);
+        for event in self.events.try_iter() {
+            if let FileEvent::Paths(paths) = event {
+                all.extend(paths);
+            }
+        }
+        all.into_iter().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn removed_directories_are_forgotten() {
+        let (root, (_stop, shutdown)) = (tempfile::tempdir().unwrap(), tokio::sync::watch::channel(false));
+        let mut watcher = DirWatcher::new(false, shutdown, &Handle::current());
+        watcher.watch(&root.path().join("stays.log"));
+        for number in 0..3 * MIN_DIRS_TO_SWEEP {
+            let dir = root.path().join(number.to_string());
+            std::fs::create_dir(&dir).unwrap();
+            watcher.watch(&dir.join("a.log"));
+            std::fs::remove_dir(&dir).unwrap();
+        }
+        assert!(watcher.dirs.len() <= MIN_DIRS_TO_SWEEP && watcher.dirs.contains_key(root.path()));
+    }
+
+    #[tokio::test]
+    async fn a_replaced_directory_is_watched_again() {
+        let (root, (_stop, shutdown)) = (tempfile::tempdir().unwrap(), tokio::sync::watch::channel(false));
+        let mut watcher = DirWatcher::new(false, shutdown, &Handle::current());
+        let dir = root.path().join("logs");
+        for name in ["first", "second"] {
+            std::fs::create_dir(&dir).unwrap();
+            watcher.watch(&dir.join(name));
+            std::fs::write(dir.join(name), "line").unwrap();
+            loop {
+                let WakeReason::Written(paths) = watcher.wait(Duration::from_secs(60)) else {
+                    panic!("no event for {name}")
+                };
+                if paths.contains(&dir.join(name)) {
+                    break;
+                }
+            }
+            std::fs::rename(&dir, root.path().join(name)).unwrap();
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! Reads a large export in parts, so that all lanes work on one file.
+//!
+//! * Each part is a partition with the file's name, id seed and offsets. Its sequence numbers start at its offset, so
+//!   they rise through the file.
+//! * A part starts at a whole exported record, which depends on no earlier line. A stretch of another format is
+//!   therefore never split.
+//! * The parts depend only on the file, not on the number of lanes.
+//! * Each lane has a thread that reads the next part and runs the lane inline, because a single reader could not feed
+//!   them all.
+//!
+//! Without it, `mcpp query` takes 16 % longer on two cores.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::runtime::Handle;
+
+use super::super::clock::SystemClock;
+use super::super::file_position::FilePosition;
+use super::super::file_target::FileTarget;
+use super::super::resume::PendingFile;
+use super::super::text_file::TextFile;
+use super::{PartitionState, ReadStep, Tail, TailContext};
+use crate::base::lexer::export_line::is_whole_export_line;
+use crate::pipeline::sources::shared::decode::{Framing, has_late_prefix};
+use crate::pipeline::sources::shared::{InlineLane, RunMode, Shutdown};
+
+/// Minimum size of a part. The fixed cost of a part is then below a hundredth of its time.
+const MIN_PART_BYTES: u64 = 8 << 20;
+
+/// Maximum number of parts of a file, since finding each takes a read before any line is processed.
+const MAX_PARTS: u64 = 256;
+
+/// Bytes searched for the first record of a part.
+const SEARCH_BYTES: usize = 64 * 1024;
+
+/// How long a thread waits for a buffer permit before it checks for shutdown.
+const PERMIT_TIMEOUT: Duration = Duration::from_millis(50);
+
+/// A range of an export.
+pub(in crate::pipeline::sources::shared::file_reader) struct ExportPart {
+    target: FileTarget,
+    file: PendingFile,
+    start: u64,
+}
+
+impl Tail {
+    /// Hands the text of a prepared tail over to parts, if the run allows that and its only file is a large, plain export.
+    pub(in crate::pipeline::sources::shared::file_reader) fn split_export(
+        &mut self,
+        cx: &TailContext<'_>,
+    ) -> Option<Vec<ExportPart>> {
+        let is_splittable = !cx.sender.part_lanes().is_empty()
+            && !cx.options.verbatim
+            && cx.options.encoding.is_utf8()
+            && self.files.is_empty()
+            && self.needed.is_none()
+            && self.format == Some(Framing::Lines(Default::default()));
+        let open = self.state.open_mut().filter(|open| is_splittable && open.file.is_plain())?;
+        let size = open.position.size;
+        if size < 2 * MIN_PART_BYTES || open.position.offset > 0 {
+            return None;
+        }
+        let head = open.file.head(SEARCH_BYTES).ok()?;
+        if has_late_prefix(&head) || !head.split(|byte| *byte == b'\n').any(is_whole_export_line) {
+            return None;
+        }
+        let count = (size / MIN_PART_BYTES).min(MAX_PARTS);
+        let mut starts = vec![0];
+        starts.extend((1..count).filter_map(|part| next_record(&mut open.file, size / count * part)));
+        let ends = starts[1..].iter().copied().chain([u64::MAX]);
+        let parts = starts.iter().zip(ends).map(|(&start, end)| {
+            let position = FilePosition { offset: start, until: Some(end), ..open.position.clone() };
+            let key = format!("{}/@{start}", self.target.key).into();
+            let file = PendingFile::at(open.path.clone(), open.id, position);
+            ExportPart { target: FileTarget { key, ..self.target.clone() }, file, start }
+        });
+        let parts = parts.collect();
+        open.position.until = Some(0);
+        Some(parts)
+    }
+}
+
+/// The offset of the first exported record that starts soon after `from`. Read errors are left to the part's reader.
+fn next_record(file: &mut TextFile, from: u64) -> Option<u64> {
+    let mut text = Vec::new();
+    file.read_at(from, SEARCH_BYTES, &mut text).ok()?;
+    let starts = || memchr::memchr_iter(b'\n', &text).map(|end| end + 1);
+    let (start, _) =
+        starts().zip(starts().skip(1)).find(|&(start, end)| is_whole_export_line(&text[start..end]))?;
+    Some(from + start as u64)
+}
+
+/// Reads all parts, or until shutdown.
+pub(in crate::pipeline::sources::shared::file_reader) fn read_parts(
+    parts: Vec<ExportPart>,
+    cx: &TailContext<'_>,
+    shutdown: &Shutdown,
+    handle: &Handle,
+) {
+    let (sender, max_len) = (cx.sender, cx.max_len);
+    let mut lanes = sender.part_lanes().iter().take(parts.len());
+    let Some(own_lane) = lanes.next() else { return };
+    let parts = Mutex::new(parts.into_iter());
+    let next_part =
+        || parts.lock().unwrap_or_else(PoisonError::into_inner).next().filter(|_| !*shutdown.borrow());
+    let read_on = |lane: &Arc<dyn InlineLane>| {
+        let mode = RunMode { once: true, ..RunMode::default() };
+        let cx = TailContext {
+            part_lane: Some(lane.clone()),
+            ..TailContext::new(sender, &SystemClock, mode, max_len)
+        };
+        while let Some(part) = next_part() {
+            part.read(&cx, shutdown, handle);
+        }
+    };
+    std::thread::scope(|scope| {
+        for lane in lanes {
+            // If a thread cannot start, the others read its share.
+            drop(
+                std::thread::Builder::new()
+                    .name("export-part".to_owned())
+                    .spawn_scoped(scope, || read_on(lane)),
+            );
+        }
+        read_on(own_lane);
+    });
+}
+
+impl ExportPart {
+    fn read(self, cx: &TailContext<'_>, shutdown: &Shutdown, handle: &Handle) {
+        let mut tail = Tail {
+            files: VecDeque::from([self.file]),
+            format: Some(Framing::Lines(Default::default())),
+            partition: PartitionState::resuming(None, self.start, false),
+            ..Tail::empty(self.target, cx)
+        };
+        while !*shutdown.borrow() {
+            match tail.step(cx) {
+                ReadStep::Blocked => tail.reserve(handle, PERMIT_TIMEOUT),
+                ReadStep::Ended | ReadStep::Closed => return,
+                ReadStep::Progress | ReadStep::Renamed(_) | ReadStep::Idle => {}
+            }
+        }
+    }
+}

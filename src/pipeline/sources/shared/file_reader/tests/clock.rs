@@ -1,0 +1,100 @@
+//! A clock that skips the reader's waits on request, and the tests of timeouts.
+
+use super::super::Waker;
+use super::super::clock::Clock;
+use super::super::file_events::{DirWatcher, WakeReason};
+use super::follow::follow;
+use super::*;
+use crate::base::event::{Nanos, nanos, unix_now};
+
+#[derive(Default)]
+pub(super) struct TestClock(Mutex<Offsets>);
+
+#[derive(Default)]
+struct Offsets {
+    monotonic: Duration,
+    /// Separate, because file times do not move with it.
+    wall: Duration,
+    /// The time left to skip. The reader clears it when it next waits in earnest.
+    to_skip: Option<Duration>,
+    waker: Option<Waker>,
+}
+
+impl Clock for TestClock {
+    fn now(&self) -> Instant {
+        Instant::now() + self.0.lock().unwrap().monotonic
+    }
+
+    fn unix_now(&self) -> Nanos {
+        unix_now() + nanos(self.0.lock().unwrap().wall)
+    }
+
+    fn wait(&self, watcher: &DirWatcher, timeout: Duration) -> WakeReason {
+        let mut offsets = self.0.lock().unwrap();
+        offsets.waker = Some(watcher.waker());
+        let left = offsets.to_skip.take().filter(|left| !left.is_zero());
+        offsets.to_skip = left.map(|left| left.saturating_sub(timeout));
+        offsets.monotonic += left.unwrap_or_default().min(timeout);
+        drop(offsets);
+        watcher.wait(if left.is_some() { Duration::ZERO } else { timeout })
+    }
+}
+
+impl Running {
+    /// Lets a reader started by [`follow`] do all that is due within this time, without waiting for it to pass.
+    pub(super) fn skip_millis(&self, millis: u64) {
+        let mut offsets = self.clock.0.lock().unwrap();
+        offsets.to_skip = Some(Duration::from_millis(millis));
+        offsets.waker.iter().for_each(Waker::wake);
+        drop(offsets);
+        self.wait("the skipped time", |_| self.clock.0.lock().unwrap().to_skip.is_none());
+    }
+}
+
+#[test]
+fn idle_markers_are_sent_for_a_limited_time() {
+    let dir = tempfile::tempdir().unwrap();
+    append(dir.path().join("a.log"), "one\n");
+    let run = follow(dir.path(), "a.log", HashMap::new());
+    run.wait_for(&["one"]);
+    run.skip_millis(100_000);
+    let ends = run.stop().ends;
+    assert!(ends.iter().all(|(_, end)| *end == FlushReason::Idle));
+    assert!((2..=36).contains(&ends.len()), "{ends:?}");
+}
+
+#[test]
+fn partition_of_a_removed_file_ends_and_is_then_forgotten() {
+    let dir = tempfile::tempdir().unwrap();
+    append(dir.path().join("a.log"), "one\n");
+    let run = follow(dir.path(), "a.log", HashMap::new());
+    run.wait_for(&["one"]);
+    fs::remove_file(dir.path().join("a.log")).unwrap();
+    run.skip_millis(65_000);
+    run.wait("the end", |seen| seen.gone.len() == 1);
+    assert!(run.seen.lock().unwrap().forgotten.is_empty());
+    run.skip_millis(35_000);
+    let seen = run.stop();
+    let ends = seen.ends.iter().map(|(_, end)| *end).filter(|end| *end != FlushReason::Idle);
+    assert_eq!(Vec::from_iter(ends), [FlushReason::ContainerExit, FlushReason::EndOfInput]);
+    assert_eq!(seen.forgotten, seen.gone);
+}
+
+#[test]
+fn idle_renamed_file_is_closed_unless_the_patterns_match_it() {
+    for (name, is_followed) in [("a.log.1", false), ("old.log", true)] {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, renamed) = (dir.path().join("a.log"), dir.path().join(name));
+        append(&path, "one\n");
+        let run = follow(dir.path(), "*.log", HashMap::new());
+        run.wait_for(&["one"]);
+        fs::rename(&path, &renamed).unwrap();
+        append(&path, "two\n");
+        run.wait_for(&["one", "two"]);
+        run.clock.0.lock().unwrap().wall = Duration::from_secs(301);
+        run.skip_millis(2000);
+        append(&renamed, "late\n");
+        run.skip_millis(2000);
+        assert_eq!(texts(&run.stop()).contains(&"late"), is_followed, "{name}");
+    }
+}

@@ -1,0 +1,96 @@
+//! Asks the multiline rules, automatic or configured, whether the text of a line continues the open record.
+
+use super::super::Parse;
+use super::super::record::analyse_first_line;
+use super::join_decision::JoinDecision;
+use super::open_record::OpenRecord;
+use super::plain_view::{multiline_view, plain_view};
+use crate::base::event::{Nanos, Row, SECOND, Text};
+use crate::pipeline::grammar::formats::ParsedLine;
+
+/// Lines within this interval count as written together. The parts of one write reach the container engine microseconds
+/// apart.
+pub(super) const SAME_WRITE_WINDOW: Nanos = 100_000_000;
+
+/// A line that arrives later than this after the previous one starts a new record.
+pub(super) const JOIN_TIMEOUT: Nanos = SECOND;
+
+/// The join timeout for engine times with whole-second precision.
+const COARSE_JOIN_TIMEOUT: Nanos = 3 * SECOND;
+
+fn join_timeout(last: Nanos) -> Nanos {
+    if last % SECOND == 0 { COARSE_JOIN_TIMEOUT } else { JOIN_TIMEOUT }
+}
+
+/// The time after which no line joins a record whose last line arrived at `last`.
+pub(super) fn join_deadline(last: Nanos) -> Nanos {
+    last.saturating_add(join_timeout(last))
+}
+
+/// The line that is about to be joined, or to start a record.
+pub(super) struct NextLine<'a> {
+    pub row: &'a Row,
+    /// Its text for the rules.
+    pub view: &'a [u8],
+    /// The text of its batch.
+    pub text: &'a Text,
+    /// The batch may contain ANSI codes.
+    pub has_ansi: bool,
+}
+
+impl NextLine<'_> {
+    #[inline(always)]
+    pub(super) fn stored(&self) -> &[u8] {
+        self.text.stored(self.row.raw)
+    }
+
+    /// Whether it continues the record in time and in its text. The automatic rules then note it in the record's state.
+    #[inline(always)]
+    pub(super) fn continues(&self, parse: &Parse, open: &mut OpenRecord, parsed: &mut ParsedLine) -> bool {
+        if !open.live {
+            return false;
+        }
+        let delay = open.delay_of(self.row);
+        if delay > JOIN_TIMEOUT && delay > join_timeout(open.last_time) {
+            return false;
+        }
+
+        if let Some(pattern) = &parse.line_pattern {
+            let matches_escaped = || {
+                self.row.raw.is_escaped()
+                    && parse.multiline.may_spell_escapes()
+                    && pattern.is_match(&multiline_view(self.stored(), true, self.has_ansi, &mut Vec::new()))
+            };
+            return self.flushes(parse) || parse.multiline.joins(pattern, self.view) && !matches_escaped();
+        }
+
+        let state = open.state.as_mut().expect("an open record has a state");
+        state.joins(self.view, delay <= SAME_WRITE_WINDOW, || {
+            let mut scratch = Vec::new();
+            let first = match &open.buffered {
+                Some(held) => {
+                    plain_view(&held.pieces[0][..held.first_len as usize], held.escaped, true, &mut scratch)
+                }
+                None => plain_view(
+                    self.text.stored(open.row.raw),
+                    open.row.raw.is_escaped(),
+                    self.has_ansi,
+                    &mut scratch,
+                ),
+            };
+            analyse_first_line(&first, parsed)
+        })
+    }
+
+    /// Whether a configured rule makes it the last line of its record.
+    #[inline(always)]
+    pub(super) fn ends_record(&self, parse: &Parse, open: &OpenRecord, decision: JoinDecision) -> bool {
+        let Some(pattern) = &parse.line_pattern else { return false };
+        let number = if decision == JoinDecision::Join { open.line_count() + 1 } else { 1 };
+        open.live && self.flushes(parse) || parse.multiline.ends(pattern, self.view, number)
+    }
+
+    fn flushes(&self, parse: &Parse) -> bool {
+        parse.flush_pattern.as_ref().is_some_and(|pattern| pattern.is_match(self.view))
+    }
+}

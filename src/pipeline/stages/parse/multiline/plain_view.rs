@@ -1,0 +1,74 @@
+//! Views of a line for the multiline rules and log formats: ANSI codes stripped, JSON escapes decoded if they matter.
+
+use std::borrow::Cow;
+
+use memchr::memchr;
+
+use super::super::line_prefix::starts_with_progress;
+use crate::base::lexer::ansi::{self, ESC};
+use crate::base::lexer::literals;
+use crate::pipeline::grammar::line_shape::is_documented_tool_line;
+
+/// Returns the line for the multiline rules: without ANSI codes, and unescaped if escapes could affect the result.
+pub(super) fn multiline_view<'a>(
+    stored: &'a [u8],
+    escaped: bool,
+    has_ansi: bool,
+    scratch: &'a mut Vec<u8>,
+) -> Cow<'a, [u8]> {
+    if escaped {
+        // The result must not depend on other lines in the batch.
+        let has_ansi = has_ansi && literals::find(stored, b"\\u001").is_some();
+        // Most lines are dates, documents or tool calls, for which the first bytes suffice.
+        let prefix_suffices = match stored.first() {
+            None => true,
+            Some(b'0'..=b'9') => !starts_with_progress(stored),
+            Some(b'{') => stored.ends_with(b"}"),
+            Some(b't') => is_documented_tool_line(stored),
+            _ => false,
+        };
+        let plain = prefix_suffices && !has_ansi && !may_end_with_escaped_space(stored);
+        if !plain && memchr(b'\\', stored).is_some() {
+            scratch.clear();
+            crate::base::event::escape::unescape_into(stored, scratch);
+            if has_ansi && memchr(ESC, scratch).is_some() {
+                let mut clean = Vec::with_capacity(scratch.len());
+                ansi::strip_into(scratch, &mut clean);
+                return Cow::Owned(clean);
+            }
+            return Cow::Borrowed(scratch);
+        }
+        return Cow::Borrowed(stored);
+    }
+    if has_ansi && memchr(ESC, stored).is_some() {
+        scratch.clear();
+        ansi::strip_into(stored, scratch);
+        return Cow::Borrowed(scratch);
+    }
+    Cow::Borrowed(stored)
+}
+
+/// Whether the text ends with an escape that may encode trailing whitespace.
+fn may_end_with_escaped_space(stored: &[u8]) -> bool {
+    matches!(stored, [.., b'\\', b't' | b'r' | b'n'] | [.., b'\\', b'u', b'0', b'0', _, _])
+}
+
+/// Returns a first line for format detection: unescaped and without ANSI codes.
+pub(super) fn plain_view<'a>(
+    stored: &'a [u8],
+    escaped: bool,
+    has_ansi: bool,
+    scratch: &'a mut Vec<u8>,
+) -> Cow<'a, [u8]> {
+    if escaped && memchr(b'\\', stored).is_some() {
+        scratch.clear();
+        crate::base::event::escape::unescape_into(stored, scratch);
+        if has_ansi && memchr(ESC, scratch).is_some() {
+            let mut clean = Vec::with_capacity(scratch.len());
+            ansi::strip_into(scratch, &mut clean);
+            return Cow::Owned(clean);
+        }
+        return Cow::Borrowed(scratch);
+    }
+    multiline_view(stored, false, has_ansi, scratch)
+}

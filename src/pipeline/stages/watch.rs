@@ -1,0 +1,206 @@
+//! Notices the steps of a pipeline that have no effect, which `check` cannot see because it has no data.
+//!
+//! * A *step* is one thing that a stage does: it reads a name, compares, computes, parses or removes.
+//! * A step that has applied once is no longer watched, and then costs one atomic load.
+//! * Each warning is logged once. It changes no event, exit code or readiness.
+//!
+//! The plan lets each stage list its steps ([`StepList`]). The stage shows them its events ([`Steps`]),
+//! and the engine asks the [`StepWatch`] for the warnings.
+
+pub(crate) mod leaves;
+mod probe;
+mod step;
+mod step_list;
+mod warning;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use memchr::memmem;
+
+use probe::{Need, Probe};
+pub use step::Steps;
+use step::{Step, StepState};
+pub use step_list::StepList;
+use warning::Wording;
+
+use crate::base::config::diagnostic::Severity;
+use crate::base::config::report::Report;
+use crate::base::config::secret_masking;
+use crate::base::config::source_files::SourceFiles;
+use crate::base::event::{Batch, Field};
+use crate::base::text::human::blank_controls;
+use crate::pipeline::expr::Expr;
+use crate::pipeline::expr::field_refs::no_field;
+
+/// Until this many records are read, no prefilter hides one from a step that has not applied.
+const UNFILTERED_RECORDS: u64 = 1000;
+
+/// When the watch is asked.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Moment {
+    /// More events follow, so a few misses prove nothing.
+    During,
+    /// The run has ended.
+    End,
+}
+
+/// The steps of one pipeline. Its clones share them.
+#[derive(Clone, Debug, Default)]
+pub struct StepWatch {
+    /// By their numbers.
+    steps: Vec<Arc<Step>>,
+    /// The fields that a command's answer depends on; `None` for a pipeline file.
+    asked: Option<Steps>,
+    /// The files that the steps' places refer to.
+    files: Option<Arc<SourceFiles>>,
+    /// A stage masks or removes values, so examples show only their form.
+    hides_values: bool,
+    /// The caller reports the warnings, and not the engine.
+    is_collected: bool,
+    records: Arc<AtomicU64>,
+}
+
+impl StepWatch {
+    /// Whether no stage has a step that could lack its effect.
+    pub fn is_empty(&self) -> bool {
+        self.steps.is_empty()
+    }
+
+    /// Lets the warnings name their places in these files.
+    pub fn locate(&mut self, files: &SourceFiles) {
+        self.files = (!self.steps.is_empty()).then(|| Arc::new(files.clone()));
+    }
+
+    /// Leaves the warnings to the caller, who keeps the returned watch.
+    pub fn collect(&mut self) -> StepWatch {
+        self.is_collected = true;
+        self.clone()
+    }
+
+    /// Watches for a command that reads these fields. They are looked for in all records, in place of the stages' names.
+    pub fn ask(&mut self, names: &[String]) {
+        self.files = None;
+        self.steps.retain(|step| step.probe.is_about_values());
+
+        let mut asked = Steps::default();
+        for field in BTreeSet::from_iter(names.iter().map(|name| Field::named(name))) {
+            if let Some(probe) = Probe::of_read(field, Need::Required) {
+                asked.add(self.push("", 0, probe, None));
+            }
+        }
+        self.asked = Some(asked);
+    }
+
+    fn push(&mut self, stage: &'static str, offset: usize, probe: Probe, guard: Option<Expr>) -> Steps {
+        let step = Arc::new(Step::new(stage, offset, probe, guard));
+        self.steps.push(step.clone());
+        Steps(vec![step])
+    }
+
+    /// Starts watching. Until then, as in a plan that is only checked, the steps ignore their events.
+    pub fn start(&self) {
+        self.steps.iter().for_each(|step| step.open());
+    }
+
+    /// The names whose absence the watch reports.
+    pub fn required_names(&self) -> Vec<String> {
+        self.steps.iter().filter_map(|step| step.probe.required_name()).map(str::to_owned).collect()
+    }
+
+    /// Whether the next batch must pass all stages whole. A prefilter could hide every event from a misspelt condition.
+    pub fn needs_all_records(&self) -> bool {
+        self.asked.is_none()
+            && self.records.load(Ordering::Relaxed) < UNFILTERED_RECORDS
+            && self.steps.iter().any(|step| step.is_open() && step.probe.is_about_reading())
+    }
+
+    /// Looks at a batch after the shared stages.
+    pub fn observe(&self, batch: &Batch) {
+        if self.steps.is_empty() {
+            return;
+        }
+        self.records.fetch_add(batch.counts.read, Ordering::Relaxed);
+
+        for step in self.asked.iter().flat_map(|asked| &asked.0) {
+            step.observe(batch, 0..batch.rows.len());
+            step.add_misses(batch.counts.prefiltered);
+        }
+        if batch.counts.prefiltered > 0 {
+            for step in self.steps.iter().filter(|step| step.is_open()) {
+                if step.probe.required_name().is_some_and(|name| has_key(batch.text.buf(), name)) {
+                    step.close(StepState::Applied);
+                }
+            }
+        }
+    }
+
+    /// Logs the warnings that are due, unless the caller collects them.
+    pub fn log_warnings(&self, moment: Moment) {
+        if !self.is_collected {
+            StepWatch::log_for_all(std::slice::from_ref(self), moment);
+        }
+    }
+
+    /// Logs the warnings for several runs of one file. A step counts as applied if it has in any of them.
+    pub fn log_for_all(runs: &[StepWatch], moment: Moment) {
+        let steps = || {
+            runs.iter().flat_map(|run| {
+                run.steps.iter().enumerate().map(move |(number, step)| (run, step, (number, step.offset)))
+            })
+        };
+        let mut settled =
+            BTreeSet::from_iter(steps().filter(|(_, step, _)| step.has_applied()).map(|(.., id)| id));
+        let mut logged = BTreeSet::new();
+        for (run, step, id) in steps() {
+            let Some(warning) = run.describe(step, moment) else { continue };
+            step.close(StepState::Reported);
+            if settled.insert(id) && logged.insert(warning.clone()) {
+                tracing::warn!("{warning}");
+            }
+        }
+    }
+
+    /// After a run: the warnings about fields that no record has.
+    pub fn unknown_fields(&self) -> Vec<String> {
+        self.warnings_of(|probe| probe.required_name().is_some())
+    }
+
+    /// After a run: the other warnings.
+    pub fn other_warnings(&self) -> Vec<String> {
+        self.warnings_of(|probe| probe.required_name().is_none())
+    }
+
+    fn warnings_of(&self, is_wanted: fn(&Probe) -> bool) -> Vec<String> {
+        let steps = self.steps.iter().filter(|step| is_wanted(&step.probe));
+        steps.filter_map(|step| self.describe(step, Moment::End)).collect()
+    }
+
+    fn describe(&self, step: &Step, moment: Moment) -> Option<String> {
+        let wording = Wording { is_for_command: self.asked.is_some(), hides_values: self.hides_values };
+        // A name may be a variable's value, and other parts come from the log.
+        let text = blank_controls(&secret_masking::mask(&wording.describe(step, moment)?));
+        Some(match self.files.as_ref().and_then(|files| files.file_at(step.offset)) {
+            Some(file) => format!("{}:{}: {text}", file.name, file.line_column(step.offset).line),
+            None => text,
+        })
+    }
+}
+
+/// Removes the guesses of `check` that records lack one of these names. A run judges them by its data.
+pub fn remove_guesses(report: &mut Report, names: &[String]) {
+    let guesses = BTreeSet::from_iter(names.iter().map(|name| no_field(name)));
+    report
+        .findings
+        .retain(|finding| finding.severity == Severity::Error || !guesses.contains(&finding.message));
+}
+
+/// Whether unparsed text has the last part of a name as a key.
+fn has_key(text: &[u8], name: &str) -> bool {
+    let key = name.rsplit('.').next().unwrap_or(name);
+    memmem::find_iter(text, key).any(|at| {
+        matches!(text.get(at + key.len()), Some(b'"' | b'\\' | b'='))
+            && !text[..at].last().is_some_and(u8::is_ascii_alphanumeric)
+    })
+}

@@ -1,0 +1,81 @@
+//! Judges whether a read lets a gate pass that has found no match.
+
+use serde_json::json;
+use tokio::sync::watch;
+
+use super::inputs::{Input, Inputs};
+use super::outcome::ReadOutcome;
+use super::period::Period;
+use super::planned_read::ReadOptions;
+use crate::base::wording::count;
+use crate::pipeline::engine::Extent;
+use crate::pipeline::engine::input_watch::UnseenSignal;
+use crate::pipeline::expr::Expr;
+
+/// The condition that is watched while logs are read only for their evidence.
+const ANY_CALL: &str = "exists(tool.call)";
+
+impl ReadOutcome {
+    /// The reasons why the gate may have missed a record, each with its remedy. They leave out the
+    /// [unseen signals](ReadOutcome::unseen_signals).
+    pub fn gate_obstacles(&self) -> Vec<String> {
+        let Some(watch) = &self.watch else { return Vec::new() };
+        let mut obstacles = watch.gate_obstacles();
+
+        if self.progress.paged_exports.get() > 0 {
+            obstacles.push(
+                "an export is only a part of its log service's answer; export all pages, and join them in one file in their order"
+                    .to_owned(),
+            );
+        }
+        if self.progress.incomplete_exports.get() > self.progress.paged_exports.get()
+            && watch.gate_reads_text()
+        {
+            obstacles
+                .push("an export has records without their lines; export the field `message` too".to_owned());
+        }
+        let without_log = self.progress.read.without_log.get();
+        if without_log > 0 {
+            let containers = count(without_log, "selected container");
+            obstacles.push(format!(
+                "there is no log of {containers}; use a log driver that can be read, or select only the others"
+            ));
+        }
+        obstacles
+    }
+
+    /// The signals of calls that the gate needs and a server's log does not show.
+    ///
+    /// A period without calls proves nothing, and its read skips the rest of the logs. So this reads `inputs` again
+    /// without a period before it names a server, until `stop` is set.
+    pub fn unseen_signals(
+        &self,
+        inputs: Inputs,
+        period: Period,
+        stop: &watch::Sender<bool>,
+    ) -> Vec<UnseenSignal> {
+        let Some(watch) = &self.watch else { return Vec::new() };
+        let has_period = period.since.or(period.until).is_some();
+
+        if has_period
+            && !watch.unseen_signals().is_empty()
+            && let Some(ReadOutcome { watch: Some(whole), .. }) = read_for_evidence(inputs, stop)
+        {
+            watch.add_call_evidence(&whole);
+        }
+        watch.unseen_signals()
+    }
+}
+
+/// `None` if the inputs cannot be read again, which leaves the gate without that evidence.
+fn read_for_evidence(mut inputs: Inputs, stop: &watch::Sender<bool>) -> Option<ReadOutcome> {
+    inputs.list.retain(|input| !matches!(input, Input::Stdin | Input::UnreachableEngine));
+    if inputs.list.is_empty() {
+        return None;
+    }
+
+    let request =
+        inputs.into_request("evidence", None, Extent::ToEnd).watches(Expr::parse(ANY_CALL).ok(), None);
+    let read = request.sink("unused", json!({ "blackhole": {} })).check().ok()?;
+    read.run(ReadOptions::default(), stop).ok()
+}

@@ -1,0 +1,369 @@
+//! Builds the internal pipeline of a read: it finds the tool calls, and feeds the caller's own sinks.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use serde_json::{Value, json};
+
+use super::background::LogReader;
+use super::period::Period;
+use super::planned_read::{LogReadError, PlannedRead, ReadContext};
+use super::seek::{self, TailSearch};
+use crate::base::config::flag_sources::FlagSources;
+use crate::base::config::report::Report;
+use crate::base::event::field::{depends_on_calls, is_about_calls};
+use crate::base::event::{BoxFuture, Field};
+use crate::base::metrics::MetricsSnapshot;
+use crate::pipeline::engine::Extent;
+use crate::pipeline::engine::input_watch::WatchedFilter;
+use crate::pipeline::expr::{Expr, fields_of};
+use crate::pipeline::plan::web::SharedStages;
+use crate::pipeline::plan::{CheckOptions, Plan, PlannedStage};
+use crate::pipeline::sinks::shared::metric_sink::MetricSink;
+use crate::pipeline::sinks::shared::{AnySink, SendError, SummarySink};
+use crate::pipeline::skipping::{Dependence, RecordNeed, SearchTerms};
+use crate::pipeline::sources::shared::backlog_limit::TailLimit;
+use crate::pipeline::stages::{self, Stage};
+
+/// How long an idle series lasts. A deployment may be idle for a long time, and its counts must not reset.
+const FOLLOWED_SERIES_LIFE: &str = "30d";
+
+/// The same for a read that ends, whose result must have every call.
+const COUNTED_SERIES_LIFE: &str = "36500d";
+
+/// Matches log lines and container events. Excludes emitted tool call events, which have no line and appear only once
+/// the call is known to be over.
+pub const LINES: &str = "not event.kind == \"tool_call\"";
+
+/// Turns the sink that the plan has built into the command's own.
+type AttachSink = Box<dyn FnOnce(AnySink) -> AnySink>;
+
+/// Describes the logs to read and their receivers. It needs at least one sink.
+pub struct LogRequest {
+    command: &'static str,
+    pipeline: Value,
+    flags: FlagSources,
+    sinks: Vec<(&'static str, AttachSink)>,
+    /// Base directory for relative paths.
+    dir: PathBuf,
+    /// The command's own stage, and the number of listed stages before it.
+    own_stage: Option<(usize, Box<dyn stages::Map>)>,
+    reports_warnings: bool,
+    context: ReadContext,
+}
+
+impl LogRequest {
+    /// Requests the records of `source`, which has the syntax of a pipeline file.
+    pub fn new(command: &'static str, source: Value) -> LogRequest {
+        LogRequest::from_sources(command, json!({ "input": source }), json!("auto"), ReadContext::default())
+    }
+
+    /// Requests the records of several named sources, with the given settings of `parse`.
+    pub(super) fn from_sources(
+        command: &'static str,
+        sources: Value,
+        parse: Value,
+        mut context: ReadContext,
+    ) -> LogRequest {
+        let mut stages = SharedStages::default();
+        stages.list[0]["parse"] = parse.clone();
+        context.seek.parse = parse;
+        LogRequest { context, ..LogRequest::with_stages(command, sources, stages) }
+    }
+
+    /// Requests the records of several named sources, as they leave the stages of a pipeline.
+    pub fn with_stages(command: &'static str, sources: Value, stages: SharedStages) -> LogRequest {
+        let pipeline = json!({ "name": command, "sources": sources, "stages": stages.list });
+        LogRequest {
+            command,
+            pipeline,
+            flags: FlagSources::default(),
+            sinks: Vec::new(),
+            dir: stages.dir,
+            own_stage: None,
+            reports_warnings: true,
+            context: ReadContext::default(),
+        }
+    }
+
+    /// The flags from which settings come, so that a mistake is shown where it was typed.
+    pub fn flags(&mut self) -> &mut FlagSources {
+        &mut self.flags
+    }
+
+    /// Appends stages, which have the syntax of a pipeline file.
+    pub fn stages(mut self, more: impl IntoIterator<Item = Value>) -> LogRequest {
+        if let Some(stages) = self.pipeline["stages"].as_array_mut() {
+            stages.extend(more);
+        }
+        self
+    }
+
+    /// Lets the later stages leave `message` and `raw` as the log has them.
+    pub fn keeping_text(mut self) -> LogRequest {
+        if let Some(parse) = self.pipeline["stages"][0].get_mut("parse") {
+            if parse.is_string() {
+                *parse = json!({ "format": parse });
+            }
+            parse["keep_text"] = true.into();
+        }
+        self
+    }
+
+    /// Appends the command's own stage, which may drop events but adds no fields.
+    pub fn select(self, stage: impl stages::Map + 'static) -> LogRequest {
+        LogRequest { own_stage: Some((self.stage_list().len(), Box::new(stage))), ..self }
+    }
+
+    fn stage_list(&self) -> &[Value] {
+        self.pipeline["stages"].as_array().map_or(&[], Vec::as_slice)
+    }
+
+    /// The pipeline so far, in the syntax of a pipeline file.
+    pub fn pipeline(&self) -> &Value {
+        &self.pipeline
+    }
+
+    /// The limit for the last events that leave the stages so far.
+    pub fn to_tail_limit(&self, tail: TailSearch) -> Option<TailLimit> {
+        seek::tail_limit(&self.pipeline["sources"], self.stage_list(), tail)
+    }
+
+    /// Declares that the caller needs only the last events that leave the stages so far.
+    pub fn needs_tail(mut self, tail: Option<TailSearch>) -> LogRequest {
+        self.context.seek.tail = tail.and_then(|tail| self.to_tail_limit(tail));
+        self
+    }
+
+    /// Declares that the caller needs no record outside a period.
+    pub fn needs_period(self, period: Period) -> LogRequest {
+        self.declare(|need| {
+            need.since = period.since;
+            need.until = period.until;
+        })
+    }
+
+    /// Declares that the caller selects no record without these terms.
+    pub fn needs_terms(self, terms: SearchTerms) -> LogRequest {
+        self.declare(|need| need.terms = SearchTerms::all([std::mem::take(&mut need.terms), terms]))
+    }
+
+    /// Declares the numbers of records that the caller needs around the selected ones.
+    pub fn needs_context(self, before: usize, after: usize) -> LogRequest {
+        self.declare(|need| {
+            need.before = before;
+            need.after = after;
+        })
+    }
+
+    /// Declares that the answer depends on less than the whole log. A declared field that `extract` sets overrides that.
+    pub fn depends_on(self, dependence: Dependence) -> LogRequest {
+        let reads_calls = self.context.question.fields.iter().any(|name| depends_on_calls(name));
+        self.declare(|need| {
+            need.dependence = match dependence {
+                Dependence::Text if reads_calls => Dependence::Calls,
+                other => other,
+            }
+        })
+    }
+
+    fn declare(mut self, change: impl FnOnce(&mut RecordNeed)) -> LogRequest {
+        if let Some(need) = &mut self.context.seek.need {
+            change(need);
+        }
+        self
+    }
+
+    /// Gives the sinks this long to deliver after a stop, such as `20s`.
+    pub fn shutdown_timeout(mut self, timeout: &str) -> LogRequest {
+        self.pipeline["shutdown"] = json!(timeout);
+        self
+    }
+
+    /// Reads on one lane, so that the records of each input arrive in their order.
+    pub fn in_one_lane(mut self) -> LogRequest {
+        self.pipeline["lanes"] = json!(1);
+        self
+    }
+
+    /// Omits the plan's warnings, for a command that has checked its stages itself.
+    pub fn without_warnings(self) -> LogRequest {
+        LogRequest { reports_warnings: false, ..self }
+    }
+
+    /// Drops the records outside a period.
+    pub fn within(mut self, period: Period) -> LogRequest {
+        (self.context.question.since, self.context.question.until) = (period.since, period.until);
+        self.needs_period(period).stages(period.to_stage())
+    }
+
+    /// Drops the records that fail the condition of `--where`, if there is one.
+    pub fn matching(mut self, condition: Option<&str>) -> LogRequest {
+        let Some(condition) = condition else { return self };
+        self.flags.add("--where", condition);
+        let terms = Expr::parse(condition).map(|condition| condition.search_terms()).unwrap_or_default();
+        self.reads_fields(fields_of(condition))
+            .needs_terms(terms)
+            .stages([json!({ "filter": { "where": condition } })])
+    }
+
+    /// Declares fields of records that the caller reads. An export then has them under its own names too, and the
+    /// outcome names those that no record has.
+    pub fn reads_fields(mut self, names: impl IntoIterator<Item = String>) -> LogRequest {
+        self.context.question.fields.extend(names);
+        self
+    }
+
+    /// Declares that the caller reads the levels, times and durations, so the outcome names any that were not understood.
+    pub fn reads_all_parts(self) -> LogRequest {
+        self.reads_fields(
+            [Field::LEVEL, Field::TIMESTAMP, Field::TOOL_DURATION].map(|field| field.name().to_owned()),
+        )
+    }
+
+    /// Declares a condition that decides the caller's exit code, and a filter whose near misses it reports.
+    pub fn watches(mut self, check: Option<Expr>, filter: Option<WatchedFilter>) -> LogRequest {
+        (self.context.question.check, self.context.question.filter) = (check, filter);
+        self
+    }
+
+    /// Drops the calls that are no lines of the log, unless a declared field asks about calls.
+    pub fn with_calls_if_asked(self) -> LogRequest {
+        let is_asked = self.context.question.fields.iter().any(|name| is_about_calls(name));
+        self.stages((!is_asked).then(|| json!({ "filter": { "where": LINES } })))
+    }
+
+    /// Masks secrets with the defaults of the `redact` stage.
+    pub fn redact(self) -> LogRequest {
+        self.stages([json!({ "redact": {} })])
+    }
+
+    /// Adds a sink of a registered kind. `entry` has the syntax of a pipeline file.
+    pub fn sink(mut self, name: &str, entry: Value) -> LogRequest {
+        self.pipeline["sinks"][name] = entry;
+        self
+    }
+
+    /// Passes every batch to `reducer`.
+    pub fn reduce(self, reducer: impl SummarySink + 'static) -> LogRequest {
+        self.reduce_after("calls", None, reducer)
+    }
+
+    /// Adds the branch `name`, which passes every batch through its own stages to `reducer`.
+    pub fn reduce_after(
+        self,
+        name: &'static str,
+        stages: impl IntoIterator<Item = Value>,
+        reducer: impl SummarySink + 'static,
+    ) -> LogRequest {
+        // A plan is checked with sinks of registered kinds; this one accepts any event.
+        let entry = json!({ "stages": Value::from_iter(stages), "blackhole": {} });
+        self.attach(name, entry, |_| AnySink::Summary(Box::new(reducer)))
+    }
+
+    /// Counts tool calls with the `metrics` stage, and keeps its latest output in `last`.
+    pub fn count_tools(self, last: &LastMetrics) -> LogRequest {
+        let last = last.clone();
+        self.reads_fields([Field::TOOL_DURATION.name().to_owned()]).attach_metrics(
+            json!({}),
+            COUNTED_SERIES_LIFE,
+            move |_| Box::new(last),
+        )
+    }
+
+    /// Serves the output of the `metrics` stage at `listen`, through the sink that `wrap` builds around the server.
+    pub fn serve_tools(
+        self,
+        listen: SocketAddr,
+        wrap: impl FnOnce(Box<dyn MetricSink>) -> Box<dyn MetricSink> + 'static,
+    ) -> LogRequest {
+        self.attach_metrics(json!({ "listen": listen.to_string() }), FOLLOWED_SERIES_LIFE, wrap)
+    }
+
+    fn attach_metrics(
+        self,
+        settings: Value,
+        series_life: &str,
+        wrap: impl FnOnce(Box<dyn MetricSink>) -> Box<dyn MetricSink> + 'static,
+    ) -> LogRequest {
+        let entry = json!({ "stages": [{ "metrics": { "idle": series_life } }], "prometheus": settings });
+        self.attach("metrics", entry, |built| match built {
+            AnySink::Metrics(server) => AnySink::Metrics(wrap(server)),
+            other => other,
+        })
+    }
+
+    fn attach(
+        mut self,
+        name: &'static str,
+        entry: Value,
+        own: impl FnOnce(AnySink) -> AnySink + 'static,
+    ) -> Self {
+        self.sinks.push((name, Box::new(own)));
+        self.sink(name, entry)
+    }
+
+    /// Starts reading the logs to their current end.
+    pub fn read(self) -> Result<LogReader, LogReadError> {
+        LogReader::start(self.check()?, Extent::ToEnd)
+    }
+
+    /// Starts following the logs.
+    pub fn follow(self) -> Result<LogReader, LogReadError> {
+        LogReader::start(self.check()?, Extent::Follow)
+    }
+
+    /// Checks the pipeline, and attaches the caller's own stage and sinks.
+    pub fn check(self) -> Result<PlannedRead, LogReadError> {
+        let listed = self.stage_list().len();
+        // A prefilter would hide the records that keep a gate from judging, and pass a damaged line for a whole one.
+        let options =
+            CheckOptions { pushdown: self.context.question.check.is_none(), ..CheckOptions::default() };
+        let checked = Plan::from_flags_in(&self.dir, self.command, &self.pipeline, self.flags, &options);
+        let Some(mut plan) = checked.plan else {
+            return Err(LogReadError::Invalid(Box::new(checked.report)));
+        };
+        plan.stages.iter_mut().for_each(|planned| planned.stage.serve_reader());
+        if let Some((before, stage)) = self.own_stage {
+            // The sources' stages lead the plan's list.
+            let at = plan.stages.len() - listed + before;
+            let schema = plan.stages[..at].last().map(|last| last.schema.clone()).unwrap_or_default();
+            let stage = Stage::Map(stage);
+            plan.stages.insert(at, PlannedStage { kind: "select", key: "main/select".into(), stage, schema });
+        }
+        for (name, own) in self.sinks {
+            let at = plan.branches.iter().position(|branch| branch.name == name);
+            let mut branch = plan.branches.remove(at.expect("a valid plan has a branch per sink"));
+            branch.sink = own(branch.sink);
+            plan.branches.push(branch);
+        }
+        let warnings = if self.reports_warnings { checked.report } else { Report::default() };
+        Ok(PlannedRead { plan, warnings, context: self.context })
+    }
+}
+
+/// A sink that keeps the latest metrics.
+#[derive(Clone, Default)]
+pub struct LastMetrics(Arc<Mutex<Arc<MetricsSnapshot>>>);
+
+impl LastMetrics {
+    /// Returns a copy of the latest metrics.
+    pub fn snapshot(&self) -> MetricsSnapshot {
+        MetricsSnapshot::clone(&self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+impl MetricSink for LastMetrics {
+    fn open(&self) -> Result<(), SendError> {
+        Ok(())
+    }
+
+    fn publish(&self, metrics: Arc<MetricsSnapshot>) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = metrics;
+    }
+
+    fn close(&self) -> BoxFuture<'_, Result<(), SendError>> {
+        Box::pin(async { Ok(()) })
+    }
+}
