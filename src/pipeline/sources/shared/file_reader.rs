@@ -49,5 +49,11 @@ pub(crate) use run_boundaries::{RunBoundaries, RunBoundary};
 pub use text_file::decode_stream;
 pub(crate) use text_file::{decode_stream_as, decompress_stream, is_tar, is_zip};
 
+/// Number of leading bytes in a fingerprint.
+const FINGERPRINT_LEN: usize = 1024;
+
+/// Number of bytes before a position that must also match, because many logs start identically.
+const PRECEDING_LEN: usize = 256;
+
 #[cfg(test)]
 pub(crate) mod tests;

@@ -10,7 +10,8 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use std::io;
 use std::sync::Arc;
 
-use super::file_position::{FINGERPRINT_LEN, FileId, FilePosition};
+use super::FINGERPRINT_LEN;
+use super::file_position::{FileId, FilePosition};
 use super::text_file::TextFile;
 use super::unwritten_zeros;
 

@@ -17,16 +17,11 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
 use super::text_file::TextFile;
 use super::unwritten_zeros;
+use super::{FINGERPRINT_LEN, PRECEDING_LEN};
 use crate::base::event::{FileLead, Nanos};
 use crate::pipeline::sources::shared::DynDecoder;
 use crate::pipeline::sources::shared::decode::{Framing, StreamPositions};
 use crate::pipeline::sources::shared::sender::Position;
-
-/// Number of leading bytes in a fingerprint.
-pub(super) const FINGERPRINT_LEN: usize = 1024;
-
-/// Number of bytes before a position that must also match, because many logs start identically.
-pub(super) const PRECEDING_LEN: usize = 256;
 
 /// Identifies a file by device, inode and, because inodes are reused, creation time (0 if the file system has none).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

@@ -6,7 +6,8 @@ use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::file_position::{FINGERPRINT_LEN, FileId, FilePosition};
+use super::FINGERPRINT_LEN;
+use super::file_position::{FileId, FilePosition};
 use super::rotated_files;
 use super::text_file::TextFile;
 use super::unwritten_zeros;

@@ -22,7 +22,7 @@ use margins::Margins;
 pub(super) use survey::is_export;
 use survey::{Content, FileSurvey};
 
-use super::file_position::FINGERPRINT_LEN;
+use super::FINGERPRINT_LEN;
 use super::start_search::LogFormat;
 use super::text_file::TextFile;
 use super::unwritten_zeros;

@@ -7,8 +7,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use super::FINGERPRINT_LEN;
 use super::dir_index::{DirIndex, Freshness};
-use super::file_position::{FINGERPRINT_LEN, FileId, FilePosition};
+use super::file_position::{FileId, FilePosition};
 use super::known_paths::KnownPaths;
 use super::text_file::TextFile;
 use super::{rotated_files, unwritten_zeros};

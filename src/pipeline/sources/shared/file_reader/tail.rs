@@ -24,10 +24,11 @@ use memchr::memrchr;
 use serde_json::Value;
 use tokio::runtime::Handle;
 
+use super::FINGERPRINT_LEN;
 use super::clock::Clock;
 use super::date_probes::date_orders;
 use super::file_owners::{Claim, FileOwners, renamed_key};
-use super::file_position::{FINGERPRINT_LEN, FileId, FilePosition, Fingerprint, has_time};
+use super::file_position::{FileId, FilePosition, Fingerprint, has_time};
 use super::file_target::{FileTarget, ReadOptions};
 use super::gaps::Gap;
 use super::known_paths::KnownPaths;

@@ -10,8 +10,9 @@ use std::os::unix::fs::DirEntryExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use super::super::FINGERPRINT_LEN;
 use super::super::file_owners::parent_key;
-use super::super::file_position::{FINGERPRINT_LEN, FileId, FilePosition, Fingerprint};
+use super::super::file_position::{FileId, FilePosition, Fingerprint};
 use super::super::gaps::Gap;
 use super::super::tail::{self, Tail};
 use super::super::{dir_index, resume, rotated_files, unwritten_zeros};

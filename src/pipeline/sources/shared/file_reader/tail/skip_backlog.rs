@@ -1,6 +1,7 @@
 //! Moves a new tail past the parts of its backlog that the run does not need.
 
-use super::super::file_position::{FINGERPRINT_LEN, Fingerprint};
+use super::super::FINGERPRINT_LEN;
+use super::super::file_position::Fingerprint;
 use super::super::joined_log::JoinedLog;
 use super::super::read_plan::{FilePlan, LogFile, ReadPlanner, is_export};
 use super::super::resume::{PendingFile, StartAt};

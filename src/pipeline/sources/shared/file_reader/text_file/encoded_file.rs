@@ -12,7 +12,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::super::file_position::PRECEDING_LEN;
+use super::super::PRECEDING_LEN;
 use super::read_full;
 use super::text_window::{PackedFile, READ_AHEAD, TextWindow};
 use crate::base::telemetry::Progress;

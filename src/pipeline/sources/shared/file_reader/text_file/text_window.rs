@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use memchr::memrchr;
 
-use super::super::file_position::{FINGERPRINT_LEN, PRECEDING_LEN};
 use super::super::json_array::ArrayReader;
+use super::super::{FINGERPRINT_LEN, PRECEDING_LEN};
 use super::packing::Packing;
 use crate::base::lexer::encoding::TextEncoding;
 use crate::pipeline::sources::shared::block_index::members;
