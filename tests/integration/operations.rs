@@ -319,7 +319,8 @@ fn address_in_use_fails_at_startup() {
 #[test]
 fn dead_letters_are_listed_filtered_and_purged() {
     let dir = tempfile::tempdir().unwrap();
-    let letters = mcpp::pipeline::sinks::shared::dead_letter::DeadLetters::new(Some(dir.path()));
+    let home = dir.path().join("app");
+    let letters = mcpp::pipeline::sinks::shared::dead_letter::DeadLetters::new(Some(&home));
     for (level, n) in [("ERROR", 1), ("INFO", 2), ("ERROR", 3)] {
         let body = format!(
             "{{\"timestamp\":\"2026-01-27T16:00:00Z\",\"level\":\"{level}\",\"message\":\"m{n}\"}}\n"

@@ -117,7 +117,7 @@ fn pipelines_cannot_share_an_output_file() {
 fn unreadable_file_is_a_load_error() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("bytes.yaml");
-    std::fs::write(&path, [0xff, 0xfe]).unwrap();
+    std::fs::write(&path, [b'a', 0xff]).unwrap();
     for path in [path, dir.path().join("none.yaml"), dir.path().to_owned()] {
         let found = Plan::load(&[path], &CheckOptions::default());
         assert!(matches!(found, Err(LoadError::Unreadable { .. })));

@@ -334,7 +334,7 @@ mod tests {
             ("id42", r"id\u00342".to_owned(), text, true),
             ("a/bc", r"a\/bc".to_owned(), text, true),
             ("a/b=c", r"a\\\/b\\u003Dc".to_owned(), text, true),
-            ("up🚀", r"up\\ud83d\\ude80".to_owned(), text, true),
+            ("up𠮷", r"up\\ud842\\udfb7".to_owned(), text, true),
             ("zeppelin", "z\x1b[1mepp\\u001b[0melin".to_owned(), text, true),
             ("zeppelin", "\x1b[1mzepp\x1b[0m elin".to_owned(), text, false),
             ("zeppelin", r#"{"MESSAGE":[122]}"#.to_owned(), text, true),

@@ -127,7 +127,7 @@ mod tests {
             ([b"one\n".to_vec(), vec![0; 20]].concat(), "one\n"),
             (vec![0; 3 * READ_SIZE], ""),
             // UTF-16.
-            (b"\0o\0n\0e".to_vec(), "one"),
+            (b"\xfe\xff\0o\0n\0e".to_vec(), "one"),
         ] {
             std::fs::write(&path, &bytes).unwrap();
             assert_eq!(head(&mut TextFile::open(&path).unwrap(), 1024).unwrap(), text.as_bytes());
