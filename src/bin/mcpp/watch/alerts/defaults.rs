@@ -81,7 +81,8 @@ impl DefaultRule {
                 all.crash_loop.get().map(Self::CrashLoop),
                 all.down.get().map(Self::Down),
                 all.out_of_memory.unwrap_or(true).then_some(Self::OutOfMemory),
-                actions.is_none().then_some(Self::HealthCheck),
+                // A failing health check has no switch of its own: it is one way of being down.
+                (all.down.get().is_some() && actions.is_none()).then_some(Self::HealthCheck),
                 all.replicas_missing.unwrap_or(true).then_some(Self::ReplicasMissing),
                 all.canary_failing.unwrap_or(true).then_some(Self::CanaryFailing),
                 all.not_answering.get().map(Self::NotAnswering),

@@ -496,7 +496,7 @@ fn a_server_that_stops_serving_without_a_request_pages() {
         ("{}", "kill:15 die:0 start kill:15 die:0 start kill:15 die:0 start", ""),
         ("{}", "unhealthy", "health_critical"),
         ("actions: { on_failure: ignore }", "unhealthy", ""),
-        ("defaults: { down: false }", "unhealthy", "health_critical"),
+        ("defaults: { down: false }", "unhealthy", ""),
         ("defaults: { crash_loop: false }", "oom die:137 start", "out_of_memory"),
         ("defaults: { out_of_memory: false }", "oom die:137 start", ""),
         ("{}", "paused", ""),
