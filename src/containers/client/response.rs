@@ -3,7 +3,7 @@
 //! * A truncated body is an error, never a normal end. The bytes before the cut are returned first.
 //! * The reader drives the connection itself. The engine writes each log line as its own chunk, so a separate task would cost
 //!   two task switches a line.
-//! * Nothing is read while nobody asks, so an unread response blocks the engine.
+//! * The socket is read only during a call, so an unread response blocks the engine.
 
 use std::future::poll_fn;
 use std::pin::Pin;

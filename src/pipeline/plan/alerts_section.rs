@@ -1,4 +1,4 @@
-//! The seam between a plan and whoever evaluates its `alerts:`. The plan gets one more branch, and knows no rules.
+//! Passes the `alerts:` of a pipeline file to the watcher. The plan gets one more branch, and knows no rules.
 
 use std::ops::Range;
 use std::path::Path;
