@@ -12,7 +12,6 @@ pub mod files;
 pub mod hinted_input;
 pub mod owner;
 mod pushdown;
-pub mod reference;
 mod routes;
 mod source_scope;
 pub mod web;

@@ -8,11 +8,13 @@ use std::fs;
 use mcpp::base::config::{Interval, Size};
 use mcpp::base::metrics::catalog::{CONTAINERS, HOST, INTERNAL, MetricInfo, RELAYS, TOOLS};
 use mcpp::base::metrics::unit_of;
-use mcpp::pipeline::plan::{CheckOptions, Plan, reference};
+use mcpp::pipeline::plan::{CheckOptions, Plan};
 use mcpp::pipeline::sinks::shared::AnySink;
 use mcpp::pipeline::stages::extract::program_catalog;
 
 use crate::harness;
+
+mod reference;
 
 const SCHEMA: &str = "docs/pipeline.schema.json";
 const MARK: &str = "<!-- generated: MCPP_BLESS=1 tests/run generated_docs:: -->\n";

@@ -5,10 +5,10 @@ use std::fmt::Write as _;
 
 use serde_json::{Map, Value, json};
 
-use super::build::kinds;
-use crate::base::config::pipeline_file::{ComponentKind, RunOptions};
-use crate::base::sorting::IntoMap as _;
-use crate::pipeline::expr::functions::FUNCTIONS;
+use mcpp::base::config::pipeline_file::{ComponentKind, RunOptions};
+use mcpp::base::sorting::IntoMap as _;
+use mcpp::pipeline::expr::functions::FUNCTIONS;
+use mcpp::pipeline::plan::build::kinds;
 
 /// Ends the sentence that introduces the table of a map.
 const HAS_SETTINGS: &str = "has these settings:";
