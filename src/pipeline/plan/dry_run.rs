@@ -4,8 +4,6 @@ use std::borrow::Cow;
 use std::io::{IsTerminal, StdoutLock, Write};
 use std::sync::{Arc, Mutex};
 
-use serde_json::Value;
-
 use super::alerts_section::ALERTS_BRANCH;
 use super::{Branch, Plan};
 use crate::base::config::{Diags, Settings};
@@ -61,10 +59,6 @@ struct DryRunMetrics {
 }
 
 impl MetricSink for DryRunMetrics {
-    fn open(&self) -> Result<(), SendError> {
-        Ok(())
-    }
-
     fn publish(&self, metrics: Arc<MetricsSnapshot>) {
         *self.last.lock().unwrap_or_else(|e| e.into_inner()) = metrics;
     }
@@ -131,10 +125,6 @@ impl Sink for DryRunSink {
         }
     }
 
-    fn open(&self, _saved: Option<&Value>) -> Result<(), SendError> {
-        Ok(())
-    }
-
     fn send<'a>(
         &'a self,
         _from: &'a ChunkOrigin,
@@ -145,9 +135,5 @@ impl Sink for DryRunSink {
             Err(cause) => Err(stdout_error(cause)),
         };
         Box::pin(std::future::ready(result))
-    }
-
-    fn close(&self) -> BoxFuture<'_, Result<(), SendError>> {
-        Box::pin(std::future::ready(Ok(())))
     }
 }

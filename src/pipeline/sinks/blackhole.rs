@@ -5,8 +5,6 @@
 
 use std::sync::Mutex;
 
-use serde_json::Value;
-
 use crate::base::config::{Diags, Settings};
 use crate::base::event::{BoxFuture, Event, NO_TIME, OutputStream, Schema};
 
@@ -72,10 +70,6 @@ impl Sink for Blackhole {
         chunk.sums[1] += u64::from(row.timestamp != NO_TIME || row.engine_time != NO_TIME);
         chunk.sums[2] += u64::from(row.stream == OutputStream::Stdout);
         chunk.sums[3] += u64::from(row.stream == OutputStream::Stderr);
-    }
-
-    fn open(&self, _: Option<&Value>) -> Result<(), SendError> {
-        Ok(())
     }
 
     fn send<'a>(

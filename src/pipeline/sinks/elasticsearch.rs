@@ -29,9 +29,7 @@ use crate::pipeline::sinks::shared::http_client::{
 use crate::pipeline::sinks::shared::network_sink::{
     NetworkSink, Request, RequestError, RequestFrame, SinkResponse,
 };
-use crate::pipeline::sinks::shared::{
-    AnySink, Chunk, ChunkResult, FrameResult, Rejection, SendError, SinkKind,
-};
+use crate::pipeline::sinks::shared::{AnySink, Chunk, ChunkResult, FrameResult, Rejection, SinkKind};
 
 mod bulk;
 mod cluster;
@@ -505,10 +503,6 @@ impl NetworkSink for Elasticsearch {
     /// Groups by index: a closed, read-only or full index does not affect the others.
     fn retry_group<'a>(&self, piece: &RequestFrame<'a>) -> &'a [u8] {
         piece.header
-    }
-
-    fn open(&self) -> Result<(), SendError> {
-        Ok(())
     }
 
     fn preview(&self, _group: &str, frame: &RequestFrame<'_>) -> Result<Vec<(&'static str, String)>, String> {

@@ -27,7 +27,7 @@ use crate::pipeline::sinks::shared::http_client::{
 };
 use crate::pipeline::sinks::shared::network_sink::{NetworkSink, Request, RequestError, SinkResponse};
 use crate::pipeline::sinks::shared::shared_parts::PartFields;
-use crate::pipeline::sinks::shared::{AnySink, Chunk, SendError, SinkKind};
+use crate::pipeline::sinks::shared::{AnySink, Chunk, SinkKind};
 
 mod body;
 mod discards;
@@ -515,10 +515,6 @@ impl NetworkSink for HttpSink {
     /// A table's key usually has the time beside the id.
     fn needs_stable_times(&self) -> bool {
         self.body.as_ref().is_none_or(BodyTemplate::has_time) || self.fields.contains(&Field::TIMESTAMP)
-    }
-
-    fn open(&self) -> Result<(), SendError> {
-        Ok(())
     }
 
     fn build_body(&self, request: &Request) -> Result<RequestBody, String> {

@@ -21,7 +21,7 @@ use crate::base::text::event_fields::check_time_is_kept;
 use crate::pipeline::sinks::shared::delivery::DeliveryOptions;
 use crate::pipeline::sinks::shared::http_client::{HttpVersion, RequestBody, TlsSettings, tls};
 use crate::pipeline::sinks::shared::network_sink::{NetworkSink, Request, RequestError, SinkResponse};
-use crate::pipeline::sinks::shared::{AnySink, Chunk, FrameResult, SendError, SinkKind, beats};
+use crate::pipeline::sinks::shared::{AnySink, Chunk, FrameResult, SinkKind, beats};
 
 mod protocol;
 
@@ -214,10 +214,6 @@ impl NetworkSink for Logstash {
             timeout: Duration::from_secs(3600),
             ..DeliveryOptions::default()
         }
-    }
-
-    fn open(&self) -> Result<(), SendError> {
-        Ok(())
     }
 
     fn build_body(&self, request: &Request) -> Result<RequestBody, String> {

@@ -30,7 +30,7 @@ use crate::pipeline::sinks::shared::line_format::LineFormat;
 use crate::pipeline::sinks::shared::network_sink::{
     NetworkSink, Request, RequestError, RequestFrame, SinkResponse,
 };
-use crate::pipeline::sinks::shared::{AnySink, Chunk, SendError, SinkKind};
+use crate::pipeline::sinks::shared::{AnySink, Chunk, SinkKind};
 
 pub mod entry;
 mod frame;
@@ -343,10 +343,6 @@ impl NetworkSink for Loki {
 
     fn has_groups(&self) -> bool {
         self.tenant.as_ref().is_some_and(|tenant| tenant.as_constant().is_none())
-    }
-
-    fn open(&self) -> Result<(), SendError> {
-        Ok(())
     }
 
     fn preview(&self, group: &str, _frame: &RequestFrame<'_>) -> Result<Vec<(&'static str, String)>, String> {

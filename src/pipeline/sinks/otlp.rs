@@ -26,7 +26,7 @@ use crate::pipeline::sinks::shared::network_sink::{
     NetworkSink, Request, RequestError, RequestFrame, SinkResponse,
 };
 use crate::pipeline::sinks::shared::shared_parts::PartFields;
-use crate::pipeline::sinks::shared::{AnySink, Chunk, EventInterest, SendError, SinkKind};
+use crate::pipeline::sinks::shared::{AnySink, Chunk, EventInterest, SinkKind};
 
 mod endpoint;
 mod log_record;
@@ -371,10 +371,6 @@ impl NetworkSink for Otlp {
     fn delivery(&self) -> DeliveryOptions {
         // Well below gRPC's default limit of 4 MiB. Also bounds the dead letters from one partial success.
         DeliveryOptions { events: 2_000, bytes: 1 << 20, ..DeliveryOptions::default() }
-    }
-
-    fn open(&self) -> Result<(), SendError> {
-        Ok(())
     }
 
     fn build_body(&self, request: &Request) -> Result<RequestBody, String> {

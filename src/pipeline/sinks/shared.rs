@@ -362,7 +362,9 @@ pub trait Sink: Send + Sync {
 
     /// Opens the sink, given the state from an earlier [`Sink::save`], or `null` if that is lost. Called once, before the
     /// first `send`.
-    fn open(&self, saved: Option<&Value>) -> Result<(), SendError>;
+    fn open(&self, _saved: Option<&Value>) -> Result<(), SendError> {
+        Ok(())
+    }
 
     /// Sends a chunk and waits for the result. Called for one chunk at a time, in arrival order.
     fn send<'a>(
@@ -372,7 +374,9 @@ pub trait Sink: Send + Sync {
     ) -> BoxFuture<'a, Result<ChunkResult, SendError>>;
 
     /// Flushes buffered data and closes the sink, at the end of the input or at shutdown.
-    fn close(&self) -> BoxFuture<'_, Result<(), SendError>>;
+    fn close(&self) -> BoxFuture<'_, Result<(), SendError>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
 
     /// State to restore after a restart. Called *before* the positions of a checkpoint are read.
     fn save(&self) -> Option<Value> {

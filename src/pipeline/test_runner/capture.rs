@@ -56,16 +56,8 @@ pub(super) fn replace_sinks(plan: &mut Plan) -> BTreeMap<String, SharedOutput> {
 }
 
 impl MetricSink for SharedOutput {
-    fn open(&self) -> Result<(), SendError> {
-        Ok(())
-    }
-
     fn publish(&self, metrics: Arc<MetricsSnapshot>) {
         self.lock().metrics = metrics;
-    }
-
-    fn close(&self) -> BoxFuture<'_, Result<(), SendError>> {
-        Box::pin(ready(Ok(())))
     }
 }
 
@@ -99,16 +91,8 @@ impl Sink for CaptureSink {
         self.output.lock().events.push(captured);
     }
 
-    fn open(&self, _: Option<&Value>) -> Result<(), SendError> {
-        Ok(())
-    }
-
     fn send<'a>(&'a self, _: &'a ChunkOrigin, _: &'a Chunk) -> BoxFuture<'a, Result<ChunkResult, SendError>> {
         Box::pin(ready(Ok(ChunkResult::AllStored)))
-    }
-
-    fn close(&self) -> BoxFuture<'_, Result<(), SendError>> {
-        Box::pin(ready(Ok(())))
     }
 }
 

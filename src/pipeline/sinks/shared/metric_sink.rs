@@ -22,7 +22,9 @@ pub trait MetricSink: std::any::Any + Send + Sync {
     fn report_to(&self, _health: &Arc<crate::base::telemetry::health::SinkHealth>) {}
 
     /// Starts the sink. Called once, inside the runtime, before anything else. Tasks that it spawns must not block.
-    fn open(&self) -> Result<(), SendError>;
+    fn open(&self) -> Result<(), SendError> {
+        Ok(())
+    }
 
     /// Publishes the latest checkpointed metrics. Called about once a second if they changed; must not block.
     fn publish(&self, metrics: Arc<MetricsSnapshot>);
@@ -31,5 +33,7 @@ pub trait MetricSink: std::any::Any + Send + Sync {
     fn observe(&self, _all: &[Arc<MetricsSnapshot>]) {}
 
     /// Finishes pending work and frees resources. Called at shutdown, after the final metrics were published.
-    fn close(&self) -> BoxFuture<'_, Result<(), SendError>>;
+    fn close(&self) -> BoxFuture<'_, Result<(), SendError>> {
+        Box::pin(std::future::ready(Ok(())))
+    }
 }

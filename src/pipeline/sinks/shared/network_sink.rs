@@ -48,7 +48,9 @@ pub trait NetworkSink: Send + Sync {
 
     /// Prepares the client. Called once, inside the runtime, before anything else. Does not connect, so that a pipeline
     /// can start while the destination is down.
-    fn open(&self) -> Result<(), SendError>;
+    fn open(&self) -> Result<(), SendError> {
+        Ok(())
+    }
 
     /// Builds a request body. Retries reuse the body, unless many requests wait.
     fn build_body(&self, request: &Request) -> Result<RequestBody, String>;
