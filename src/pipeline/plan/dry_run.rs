@@ -12,18 +12,13 @@ use crate::base::lexer::controls::escape_bytes;
 use crate::base::metrics::{ExpositionFormat, MetricsSnapshot};
 use crate::pipeline::sinks::console::ConsoleStream;
 use crate::pipeline::sinks::shared::metric_sink::MetricSink;
-use crate::pipeline::sinks::shared::network_sink::{NetworkSink, RequestFrame};
+use crate::pipeline::sinks::shared::network_sink::RequestFrame;
 use crate::pipeline::sinks::shared::{AnySink, Chunk, ChunkOrigin, ChunkResult, SendError, Sink};
 
 /// Prints to stdout what the wrapped sink would send.
 struct DryRunSink {
     name: String,
-    inner: DryRunFormat,
-}
-
-enum DryRunFormat {
-    Local(Box<dyn Sink>),
-    Remote(Box<dyn NetworkSink>),
+    real: AnySink,
 }
 
 impl Plan {
@@ -39,11 +34,8 @@ fn wrap(name: &str, sink: AnySink) -> AnySink {
     match sink {
         // It only passes counts to the monitor.
         sink if name == ALERTS_BRANCH => sink,
-        AnySink::Sink(inner) => {
-            AnySink::Sink(Box::new(DryRunSink { name: name.to_owned(), inner: DryRunFormat::Local(inner) }))
-        }
-        AnySink::Network(inner) => {
-            AnySink::Sink(Box::new(DryRunSink { name: name.to_owned(), inner: DryRunFormat::Remote(inner) }))
+        real @ (AnySink::Sink(_) | AnySink::Network(_)) => {
+            AnySink::Sink(Box::new(DryRunSink { name: name.to_owned(), real }))
         }
         AnySink::Metrics(_) => {
             AnySink::Metrics(Box::new(DryRunMetrics { name: name.to_owned(), last: Mutex::default() }))
@@ -93,12 +85,12 @@ impl DryRunSink {
         let mut out = std::io::stdout().lock();
         for at in 0..chunk.frames.len() {
             write!(out, "{} <- ", self.name)?;
-            let body = match &self.inner {
-                DryRunFormat::Local(_) => Cow::Borrowed(chunk.body(at)),
-                DryRunFormat::Remote(remote) => {
+            let body = match &self.real {
+                AnySink::Network(remote) => {
                     let (frame, head, body) = (&chunk.frames[at], chunk.header(at), chunk.body(at));
                     remote.dead_letter_body(&RequestFrame { frame, header: head, body })
                 }
+                _ => Cow::Borrowed(chunk.body(at)),
             };
             write_shown(&mut out, &body)?;
             if !body.ends_with(b"\n") {
@@ -110,18 +102,14 @@ impl DryRunSink {
 }
 
 impl Sink for DryRunSink {
-    fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) {
-        match &self.inner {
-            DryRunFormat::Local(sink) => sink.check(input, settings, diags),
-            DryRunFormat::Remote(remote) => remote.check(input, settings, diags),
-        }
-    }
+    /// The plan has checked the real sink.
+    fn check(&self, _: &Schema, _: &Settings<'_>, _: &mut Diags) {}
 
     fn encode(&self, event: Event<'_>, chunk: &mut Chunk) {
-        match &self.inner {
-            DryRunFormat::Local(sink) => sink.encode(event, chunk),
-            DryRunFormat::Remote(remote) if remote.accepts(&event) => remote.encode(event, chunk),
-            DryRunFormat::Remote(_) => chunk.count += 1,
+        match &self.real {
+            AnySink::Sink(sink) => sink.encode(event, chunk),
+            AnySink::Network(remote) if remote.accepts(&event) => remote.encode(event, chunk),
+            _ => chunk.count += 1,
         }
     }
 
@@ -130,10 +118,7 @@ impl Sink for DryRunSink {
         _from: &'a ChunkOrigin,
         chunk: &'a Chunk,
     ) -> BoxFuture<'a, Result<ChunkResult, SendError>> {
-        let result = match self.write(chunk) {
-            Ok(()) => Ok(ChunkResult::AllStored),
-            Err(cause) => Err(stdout_error(cause)),
-        };
+        let result = self.write(chunk).map(|()| ChunkResult::AllStored).map_err(stdout_error);
         Box::pin(std::future::ready(result))
     }
 }
