@@ -72,11 +72,7 @@ fn write_shown(out: &mut StdoutLock<'_>, text: &[u8]) -> std::io::Result<()> {
 
 /// Converts a stdout write error.
 fn stdout_error(cause: std::io::Error) -> SendError {
-    let destination = "stdout".to_owned();
-    match cause.kind() {
-        std::io::ErrorKind::BrokenPipe => SendError::Closed { destination },
-        _ => SendError::Unreachable { destination, cause },
-    }
+    SendError::from_write("stdout", cause)
 }
 
 impl DryRunSink {

@@ -258,11 +258,7 @@ impl Console {
     }
 
     fn error(&self, cause: io::Error) -> SendError {
-        let destination = self.destination.clone();
-        match cause.kind() {
-            io::ErrorKind::BrokenPipe => SendError::Closed { destination },
-            _ => SendError::Unreachable { destination, cause },
-        }
+        SendError::from_write(&self.destination, cause)
     }
 }
 

@@ -294,11 +294,7 @@ impl FileSink {
     }
 
     fn error(&self, cause: io::Error) -> SendError {
-        let destination = self.path.display().to_string();
-        match cause.kind() {
-            io::ErrorKind::BrokenPipe => SendError::Closed { destination },
-            _ => SendError::Unreachable { destination, cause },
-        }
+        SendError::from_write(self.path.display().to_string(), cause)
     }
 
     fn create_folder(&self) -> io::Result<()> {

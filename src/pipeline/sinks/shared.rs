@@ -306,6 +306,17 @@ pub enum SendError {
     },
 }
 
+impl SendError {
+    /// The error of a failed write to a file or a standard stream.
+    pub fn from_write(destination: impl Into<String>, cause: std::io::Error) -> SendError {
+        let destination = destination.into();
+        match cause.kind() {
+            std::io::ErrorKind::BrokenPipe => SendError::Closed { destination },
+            _ => SendError::Unreachable { destination, cause },
+        }
+    }
+}
+
 /// A chunk's partition and its progress, for sinks that merge in time order.
 #[derive(Clone, Debug)]
 pub struct ChunkOrigin {

@@ -312,13 +312,9 @@ impl SummarySink for Summary {
         let output = self.settings.output;
         let colour = ColorChoice::Auto.is_on(output.is_terminal(), |name| std::env::var(name).ok());
         let text = self.render(total, colour);
-        let destination = output.name().to_owned();
         let _terminal_guard = output.reader().clear_progress();
         let written = io::Write::write_all(&mut output.writer(), escape_painted(&text).as_bytes());
-        written.map_err(|cause| match cause.kind() {
-            io::ErrorKind::BrokenPipe => SendError::Closed { destination },
-            _ => SendError::Unreachable { destination, cause },
-        })
+        written.map_err(|cause| SendError::from_write(output.name(), cause))
     }
 }
 
