@@ -195,7 +195,7 @@ pub trait Map: Send + Sync {
 /// to resume after a kill.
 pub trait Scan: Send + Sync {
     /// The state of one partition. Bounded in bytes and entries.
-    type State: StageState;
+    type State: StageState + Default;
 
     /// The schema after this stage.
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema;
@@ -204,7 +204,9 @@ pub trait Scan: Send + Sync {
     fn watch(&mut self, _list: &mut StepList<'_>) {}
 
     /// Creates an empty state.
-    fn new_state(&self) -> Self::State;
+    fn new_state(&self) -> Self::State {
+        Self::State::default()
+    }
 
     /// Transforms a batch. It may pass, drop (with a reason), enrich, join, buffer or emit events.
     ///
@@ -215,7 +217,7 @@ pub trait Scan: Send + Sync {
     ///
     /// The lane journals every flush that emits events (the preceding record, `now` and `reason`) and repeats it during
     /// a replay. The same events are emitted again without help from the stage.
-    fn flush(&self, state: &mut Self::State, batch: &mut Batch, now: Nanos, reason: FlushReason);
+    fn flush(&self, _state: &mut Self::State, _batch: &mut Batch, _now: Nanos, _reason: FlushReason) {}
 
     /// Describes the predicates that can be pushed down before parsing. `input` is the schema before this stage.
     fn pushdown_hint(&self, _input: &Schema) -> PushdownHint {
@@ -255,13 +257,17 @@ pub trait DynScan: Send + Sync {
     /// See [`Scan::flush`].
     fn flush(&self, state: &mut dyn DynStageState, batch: &mut Batch, now: Nanos, reason: FlushReason);
     /// See [`Scan::pushdown_hint`].
-    fn pushdown_hint(&self, input: &Schema) -> PushdownHint;
+    fn pushdown_hint(&self, _input: &Schema) -> PushdownHint {
+        UNKNOWN
+    }
     /// See [`Scan::push_down`].
-    fn push_down(&mut self, literals: &RequiredLiterals) -> bool;
+    fn push_down(&mut self, _literals: &RequiredLiterals) -> bool {
+        false
+    }
     /// See [`Scan::serve_reader`].
     fn serve_reader(&mut self) {}
     /// See [`Scan::search`].
-    fn search(&self, batch: &mut Batch);
+    fn search(&self, _batch: &mut Batch) {}
     /// See [`Map::nested`].
     fn nested(&self) -> &[Stage] {
         &[]

@@ -744,10 +744,6 @@ impl Scan for Extract {
         schema
     }
 
-    fn new_state(&self) -> ExtractState {
-        ExtractState::default()
-    }
-
     fn apply(&self, state: &mut ExtractState, batch: &mut Batch, _now: Nanos) {
         batch.with_inner_lines(|batch| self.extract(state, batch));
     }

@@ -11,11 +11,10 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use serde_json::{Map as JsonMap, Value, json};
 
-use super::{DynScan, Stage, StageKind, UNKNOWN};
+use super::{DynScan, Stage, StageKind};
 use crate::base::config::{Diags, Settings};
 use crate::base::event::{Batch, DynStageState, EventKey, FlushReason, Nanos, Schema};
 use crate::base::sorting::SharedSort as _;
-use crate::pipeline::skipping::{PushdownHint, RequiredLiterals};
 
 /// `filebeat_hints`. Only the plan can build it, because it has nested stages.
 pub const KIND: StageKind = StageKind {
@@ -129,16 +128,6 @@ impl DynScan for FilebeatHints {
             chain.stages.flush(state.as_mut(), batch, now, reason);
         }
     }
-
-    fn pushdown_hint(&self, _input: &Schema) -> PushdownHint {
-        UNKNOWN
-    }
-
-    fn push_down(&mut self, _literals: &RequiredLiterals) -> bool {
-        false
-    }
-
-    fn search(&self, _batch: &mut Batch) {}
 }
 
 /// The partition's chain and its state, from the first line on.

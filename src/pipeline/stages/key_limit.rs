@@ -2,7 +2,7 @@
 
 use super::fields::keyed_state::{EventInstant, KeyHasher, KeyedState, Retention};
 use crate::base::config::{Diags, Settings};
-use crate::base::event::{Batch, DropReason, Field, FlushReason, Nanos, Schema};
+use crate::base::event::{Batch, DropReason, Field, Nanos, Schema};
 use crate::pipeline::expr::field_refs::{self, FieldNames};
 use crate::pipeline::stages::Scan;
 use crate::pipeline::stages::watch::{StepList, Steps};
@@ -59,10 +59,6 @@ impl Scan for KeyLimit {
         self.steps = list.fields(&self.names, &[self.setting]);
     }
 
-    fn new_state(&self) -> KeyedState {
-        KeyedState::default()
-    }
-
     fn apply(&self, state: &mut KeyedState, batch: &mut Batch, _now: Nanos) {
         self.steps.observe(batch);
         let mut hasher = KeyHasher::new(&self.fields);
@@ -82,6 +78,4 @@ impl Scan for KeyLimit {
         }
         batch.counts.evicted += evicted;
     }
-
-    fn flush(&self, _state: &mut KeyedState, _batch: &mut Batch, _now: Nanos, _reason: FlushReason) {}
 }

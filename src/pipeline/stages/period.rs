@@ -133,10 +133,6 @@ impl Scan for Period {
         input.to_filtered()
     }
 
-    fn new_state(&self) -> PartitionClock {
-        PartitionClock::default()
-    }
-
     fn apply(&self, state: &mut PartitionClock, batch: &mut Batch, _now: Nanos) {
         // Events buffered from earlier batches precede all rows of this one.
         let mut flushed: Vec<Arc<OwnedEvent>> = Vec::new();

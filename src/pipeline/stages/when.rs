@@ -21,7 +21,7 @@ use crate::base::event::{
     Batch, DynStageState, EventKey, Field, FieldDemand, FlushReason, NO_TIME, Nanos, Schema,
 };
 use crate::pipeline::expr::{EvalScratch, Expr};
-use crate::pipeline::skipping::{PushdownHint, RequiredLiterals, StageLiterals};
+use crate::pipeline::skipping::{PushdownHint, StageLiterals};
 use crate::pipeline::stages::watch::{StepList, Steps};
 use hidden_rows::HiddenRows;
 
@@ -208,16 +208,6 @@ impl DynScan for When {
             hidden.restore(batch);
         }
     }
-
-    fn pushdown_hint(&self, _input: &Schema) -> PushdownHint {
-        UNKNOWN
-    }
-
-    fn push_down(&mut self, _literals: &RequiredLiterals) -> bool {
-        false
-    }
-
-    fn search(&self, _batch: &mut Batch) {}
 
     fn nested(&self) -> &[Stage] {
         &self.stages

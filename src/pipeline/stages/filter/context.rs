@@ -78,10 +78,6 @@ impl Scan for ContextFilter {
         self.filter.watch(list);
     }
 
-    fn new_state(&self) -> ContextState {
-        ContextState::default()
-    }
-
     fn apply(&self, state: &mut ContextState, batch: &mut Batch, _now: Nanos) {
         self.filter.steps.observe(batch);
         let mut scratch = FilterScratch::default();
