@@ -193,10 +193,12 @@ pub trait Source: Any + Send {
 /// Decodes the bytes of a partition into rows. Runs in the lane; chosen per partition by content.
 pub trait Decoder: Send + Sync {
     /// State kept between batches: partial lines, ordinals, the last time.
-    type State: StageState;
+    type State: StageState + Default;
 
     /// An empty state.
-    fn start(&self) -> Self::State;
+    fn start(&self) -> Self::State {
+        Self::State::default()
+    }
 
     /// Adds a row for each record in `batch.text.buf()`, which ends at a record boundary.
     ///
@@ -206,7 +208,7 @@ pub trait Decoder: Send + Sync {
     fn decode(&self, state: &mut Self::State, batch: &mut Batch, seq: u64) -> u64;
 
     /// Adds rows for buffered partial lines that are due.
-    fn flush(&self, state: &mut Self::State, batch: &mut Batch, now: Nanos, end: FlushReason);
+    fn flush(&self, _state: &mut Self::State, _batch: &mut Batch, _now: Nanos, _end: FlushReason) {}
 
     /// Length of the first record: at most `bytes.len()`, and 0 only for empty input.
     fn first_record_len(&self, bytes: &[u8]) -> usize {

@@ -10,8 +10,8 @@ use crate::base::event::escape::escape_into;
 use crate::base::event::time::TimeWriter;
 use crate::base::event::unix_now;
 use crate::base::event::{
-    Batch, BoxFuture, Cell, EventKey, Field, FlushReason, Identity, Level, Nanos, Origin, OutputStream,
-    PartitionId, RecordField, Row, RowFlags, Schema, SharedOrigin, StageState,
+    Batch, BoxFuture, Cell, EventKey, Field, FlushReason, Identity, Level, Origin, OutputStream, PartitionId,
+    RecordField, Row, RowFlags, Schema, SharedOrigin, StageState,
 };
 use crate::base::text::ndjson::milliseconds;
 use crate::pipeline::sources::shared::sender::{MAX_BATCH_BYTES, PartitionSender};
@@ -166,7 +166,7 @@ fn position(next: u64) -> Value {
 struct QueueDecoder;
 
 /// The decoder is stateless.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 struct NoState;
 
 impl StageState for NoState {
@@ -185,10 +185,6 @@ impl StageState for NoState {
 
 impl Decoder for QueueDecoder {
     type State = NoState;
-
-    fn start(&self) -> NoState {
-        NoState
-    }
 
     fn decode(&self, _state: &mut NoState, batch: &mut Batch, mut seq: u64) -> u64 {
         let lines: Vec<QueuedEvent> = {
@@ -221,8 +217,6 @@ impl Decoder for QueueDecoder {
         }
         seq
     }
-
-    fn flush(&self, _state: &mut NoState, _batch: &mut Batch, _now: Nanos, _reason: FlushReason) {}
 }
 
 /// Appends an emitted event whose id is the batch's last seed.

@@ -138,10 +138,6 @@ impl JournalDecoder {
 impl Decoder for JournalDecoder {
     type State = SplitLines;
 
-    fn start(&self) -> SplitLines {
-        SplitLines::default()
-    }
-
     fn decode(&self, state: &mut SplitLines, batch: &mut Batch, mut seq: u64) -> u64 {
         let first = batch.rows.len();
         // A copy, because joining lines changes the batch.

@@ -8,7 +8,7 @@
 use std::num::NonZeroU64;
 
 use super::seen_records::SeenRecords;
-use crate::base::event::{Batch, EventKey, FlushReason, NO_TIME, Nanos, OutputStream, Row, RowFlags, Span};
+use crate::base::event::{Batch, EventKey, NO_TIME, Nanos, OutputStream, Row, RowFlags, Span};
 use crate::pipeline::sources::shared::Decoder;
 use crate::pipeline::sources::shared::decode::truncated_len;
 
@@ -75,10 +75,6 @@ impl RecordDecoder {
 impl Decoder for RecordDecoder {
     type State = SeenRecords;
 
-    fn start(&self) -> SeenRecords {
-        SeenRecords::default()
-    }
-
     fn decode(&self, state: &mut SeenRecords, batch: &mut Batch, mut seq: u64) -> u64 {
         let text = std::mem::take(&mut batch.text);
         let buf = text.buf();
@@ -128,8 +124,6 @@ impl Decoder for RecordDecoder {
         batch.text = text;
         seq
     }
-
-    fn flush(&self, _state: &mut SeenRecords, _batch: &mut Batch, _now: Nanos, _end: FlushReason) {}
 
     fn first_record_len(&self, bytes: &[u8]) -> usize {
         read(bytes).map_or(bytes.len(), |(length, _)| length)

@@ -17,8 +17,8 @@ use std::sync::atomic::Ordering;
 use crate::base::event::escape::unescape_into;
 use crate::base::event::json::{self, JsonMember, JsonType};
 use crate::base::event::{
-    Batch, Cell, EventId, EventKey, Field, FlushReason, Level, Nanos, ObservedElsewhere, Origin, RecordField,
-    Row, RowFlags, SharedOrigin, Span, StageState, Value, span_fields, template_of, unix_now,
+    Batch, Cell, EventId, EventKey, Field, Level, Nanos, ObservedElsewhere, Origin, RecordField, Row,
+    RowFlags, SharedOrigin, Span, StageState, Value, span_fields, template_of, unix_now,
 };
 use crate::base::net::otlp::otlp_name;
 use crate::pipeline::sources::shared::Decoder;
@@ -66,10 +66,6 @@ impl StageState for CurrentOrigin {
 impl Decoder for OtlpDecoder {
     type State = CurrentOrigin;
 
-    fn start(&self) -> CurrentOrigin {
-        CurrentOrigin::default()
-    }
-
     fn decode(&self, state: &mut CurrentOrigin, batch: &mut Batch, mut seq: u64) -> u64 {
         let text = std::mem::take(&mut batch.text);
         let (buf, mut start) = (text.buf(), 0);
@@ -94,8 +90,6 @@ impl Decoder for OtlpDecoder {
         batch.text = text;
         seq
     }
-
-    fn flush(&self, _state: &mut CurrentOrigin, _batch: &mut Batch, _now: Nanos, _end: FlushReason) {}
 }
 
 impl OtlpDecoder {

@@ -45,10 +45,6 @@ pub(super) struct CriLine {
 impl Decoder for Cri {
     type State = ContainerLogState;
 
-    fn start(&self) -> ContainerLogState {
-        ContainerLogState::default()
-    }
-
     fn decode(&self, state: &mut ContainerLogState, batch: &mut Batch, mut seq: u64) -> u64 {
         let text = take_text(batch);
         let buf = text.buf();

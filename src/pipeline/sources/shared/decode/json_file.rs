@@ -62,10 +62,6 @@ struct JsonFileLine {
 impl Decoder for JsonFile {
     type State = ContainerLogState;
 
-    fn start(&self) -> ContainerLogState {
-        ContainerLogState::default()
-    }
-
     fn decode(&self, state: &mut ContainerLogState, batch: &mut Batch, mut seq: u64) -> u64 {
         let text = take_text(batch);
         let buf = text.buf();

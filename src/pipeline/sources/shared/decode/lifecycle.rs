@@ -7,8 +7,7 @@ use serde_json::{Value, json};
 
 use super::row;
 use crate::base::event::{
-    Batch, Cell, EventKey, Field, FlushReason, Level, NO_TIME, Nanos, OutputStream, RecordField, RowFlags,
-    StageState,
+    Batch, Cell, EventKey, Field, Level, NO_TIME, OutputStream, RecordField, RowFlags, StageState,
 };
 use crate::pipeline::sources::shared::Decoder;
 
@@ -17,15 +16,11 @@ use crate::pipeline::sources::shared::Decoder;
 pub struct LifecycleDecoder;
 
 /// Empty state: the decoder is stateless.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct LifecycleState;
 
 impl Decoder for LifecycleDecoder {
     type State = LifecycleState;
-
-    fn start(&self) -> LifecycleState {
-        LifecycleState
-    }
 
     fn decode(&self, _state: &mut LifecycleState, batch: &mut Batch, mut seq: u64) -> u64 {
         // Copying is cheap: these lines are few and short.
@@ -60,8 +55,6 @@ impl Decoder for LifecycleDecoder {
         }
         seq
     }
-
-    fn flush(&self, _state: &mut LifecycleState, _batch: &mut Batch, _now: Nanos, _end: FlushReason) {}
 }
 
 impl StageState for LifecycleState {

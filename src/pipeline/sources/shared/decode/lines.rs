@@ -20,8 +20,8 @@ use super::{UnwrappedPrefix, client_log, template_of};
 use super::{file_offset, restore_text, row, take_text, truncated_len};
 use crate::base::event::time::TimeReader;
 use crate::base::event::{
-    Batch, EventKey, FileLead, FlushReason, Identity, NO_TIME, Nanos, Origin, OutputStream, Row, RowFlags,
-    SharedOrigin, Span, StageState,
+    Batch, EventKey, FileLead, Identity, NO_TIME, Nanos, Origin, OutputStream, Row, RowFlags, SharedOrigin,
+    Span, StageState,
 };
 use crate::base::lexer::date_order::DateOrders;
 use crate::base::lexer::encoding::without_mark;
@@ -92,6 +92,12 @@ struct PrefixName {
     origin: Arc<SharedOrigin>,
 }
 
+impl Default for LineState {
+    fn default() -> LineState {
+        LineState::new(NO_TIME, PrefixLayout::default(), b"")
+    }
+}
+
 impl LineState {
     fn new(last_time: Nanos, detected: PrefixLayout, previous_line: &[u8]) -> LineState {
         LineState {
@@ -117,17 +123,13 @@ impl LineState {
 
 /// Whether the decoder detects a prefix in the first lines of a log for which sniffing found none.
 pub(crate) fn has_late_prefix(head: &[u8]) -> bool {
-    let mut state = LineState::new(NO_TIME, PrefixLayout::default(), b"");
+    let mut state = LineState::default();
     let mut lines = without_mark(head).split(|byte| *byte == b'\n').take(DETECT_LINES as usize);
     lines.any(|line| state.detect_layout(line) != PrefixLayout::default())
 }
 
 impl Decoder for LineDecoder {
     type State = LineState;
-
-    fn start(&self) -> LineState {
-        LineState::new(NO_TIME, PrefixLayout::default(), b"")
-    }
 
     fn decode(&self, state: &mut LineState, batch: &mut Batch, mut seq: u64) -> u64 {
         batch.date_orders = self.date_orders;
@@ -195,8 +197,6 @@ impl Decoder for LineDecoder {
         restore_text(batch, text);
         seq
     }
-
-    fn flush(&self, _state: &mut LineState, _batch: &mut Batch, _now: Nanos, _end: FlushReason) {}
 }
 
 #[inline]

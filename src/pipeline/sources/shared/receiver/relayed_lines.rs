@@ -11,8 +11,7 @@ use std::sync::Arc;
 
 use crate::base::event::escape::{escape_into, unescape_into};
 use crate::base::event::{
-    Batch, EventKey, FlushReason, NO_TIME, Nanos, Origin, OutputStream, Row, RowFlags, SharedOrigin, Span,
-    StageState,
+    Batch, EventKey, NO_TIME, Nanos, Origin, OutputStream, Row, RowFlags, SharedOrigin, Span, StageState,
 };
 use crate::base::lexer::literals;
 use crate::base::lexer::short_text::{BLOCK, lossy_str};
@@ -160,10 +159,6 @@ impl StageState for CurrentOrigin {
 impl Decoder for RelayedDecoder {
     type State = CurrentOrigin;
 
-    fn start(&self) -> CurrentOrigin {
-        CurrentOrigin::default()
-    }
-
     fn decode(&self, state: &mut CurrentOrigin, batch: &mut Batch, mut seq: u64) -> u64 {
         let first = batch.rows.len();
         let (buf, mut start, mut origin) = (batch.text.buf(), 0, None);
@@ -210,8 +205,6 @@ impl Decoder for RelayedDecoder {
         batch.add_envelopes(&batch.rows_in_envelopes(first));
         seq
     }
-
-    fn flush(&self, _state: &mut CurrentOrigin, _batch: &mut Batch, _now: Nanos, _end: FlushReason) {}
 }
 
 #[cfg(test)]
