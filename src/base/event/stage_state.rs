@@ -98,6 +98,6 @@ pub fn state_text(state: &impl serde::Serialize) -> Box<RawValue> {
 }
 
 /// Downcasts to the state type that the decoder or stage created.
-pub fn downcast_state<M: StageState>(state: &mut dyn DynStageState) -> &mut M {
+pub fn downcast_state<M: DynStageState + 'static>(state: &mut dyn DynStageState) -> &mut M {
     state.as_any().downcast_mut().expect("the lane passes each stage the state it created")
 }

@@ -13,6 +13,7 @@ use serde_json::{Map as JsonMap, Value, json};
 
 use super::{DynScan, Stage, StageKind};
 use crate::base::config::{Diags, Settings};
+use crate::base::event::stage_state::downcast_state;
 use crate::base::event::{Batch, DynStageState, EventKey, FlushReason, Nanos, Schema};
 use crate::base::sorting::SharedSort as _;
 
@@ -104,7 +105,7 @@ impl DynScan for FilebeatHints {
     }
 
     fn apply(&self, state: &mut dyn DynStageState, batch: &mut Batch, now: Nanos) {
-        let state = &mut HintsState::downcast(state).0;
+        let state = &mut downcast_state::<HintsState>(state).0;
         // The hints of a container that is not selected do not matter.
         if state.is_none() && batch.alive().next().is_none() {
             return;
@@ -124,7 +125,7 @@ impl DynScan for FilebeatHints {
     }
 
     fn flush(&self, state: &mut dyn DynStageState, batch: &mut Batch, now: Nanos, reason: FlushReason) {
-        if let Some((chain, state)) = &mut HintsState::downcast(state).0 {
+        if let Some((chain, state)) = &mut downcast_state::<HintsState>(state).0 {
             chain.stages.flush(state.as_mut(), batch, now, reason);
         }
     }
@@ -132,12 +133,6 @@ impl DynScan for FilebeatHints {
 
 /// The partition's chain and its state, from the first line on.
 struct HintsState(Option<(Arc<HintedChain>, Box<dyn DynStageState>)>);
-
-impl HintsState {
-    fn downcast(state: &mut dyn DynStageState) -> &mut HintsState {
-        state.as_any().downcast_mut().expect("the lane passes each stage the state it created")
-    }
-}
 
 impl DynStageState for HintsState {
     fn as_any(&mut self) -> &mut dyn Any {

@@ -17,6 +17,7 @@ use super::{DynScan, Map, Stage, StageKind, UNKNOWN, filter};
 use crate::base::config::{Diags, Settings};
 use crate::base::event::field::FILE;
 use crate::base::event::pod::pod_fields;
+use crate::base::event::stage_state::downcast_state;
 use crate::base::event::{
     Batch, DynStageState, EventKey, Field, FieldDemand, FlushReason, NO_TIME, Nanos, Schema,
 };
@@ -189,12 +190,12 @@ impl DynScan for When {
     }
 
     fn apply(&self, state: &mut dyn DynStageState, batch: &mut Batch, now: Nanos) {
-        self.run(WhenState::downcast(state), batch, now);
+        self.run(downcast_state(state), batch, now);
     }
 
     /// A flushed event passes the rest of its path.
     fn flush(&self, state: &mut dyn DynStageState, batch: &mut Batch, now: Nanos, reason: FlushReason) {
-        let state = WhenState::downcast(state);
+        let state: &mut WhenState = downcast_state(state);
         for path in self.paths.iter().filter(|path| !path.is_empty()) {
             let hidden = HiddenRows::hide(batch, |_| true);
             for at in path.clone() {
@@ -216,12 +217,6 @@ impl DynScan for When {
 
 /// The state of each nested stage, which carries its own version. Empty if all are stateless.
 struct WhenState(Vec<Option<Box<dyn DynStageState>>>);
-
-impl WhenState {
-    fn downcast(state: &mut dyn DynStageState) -> &mut WhenState {
-        state.as_any().downcast_mut().expect("the lane passes each stage the state it created")
-    }
-}
 
 impl DynStageState for WhenState {
     fn as_any(&mut self) -> &mut dyn Any {

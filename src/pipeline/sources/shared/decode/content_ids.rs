@@ -11,7 +11,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::Xxh3;
 
-use crate::base::event::stage_state::DynStageState;
+use crate::base::event::stage_state::{DynStageState, downcast_state};
 use crate::base::event::{Batch, EventKey, FlushReason, Nanos};
 use crate::pipeline::sources::shared::DynDecoder;
 
@@ -57,23 +57,19 @@ impl DynDecoder for ContentIds {
         Ok(Box::new(ContentState { decoder: self.0.restore(&saved["decoder"])?, last }))
     }
     fn decode(&self, state: &mut dyn DynStageState, batch: &mut Batch, seq: u64) -> u64 {
-        let (state, from) = (downcast_state(state), batch.rows.len());
+        let (state, from) = (downcast_state::<ContentState>(state), batch.rows.len());
         let seq = self.0.decode(state.decoder.as_mut(), batch, seq);
         state.assign_hashes(batch, from);
         seq
     }
     fn flush(&self, state: &mut dyn DynStageState, batch: &mut Batch, now: Nanos, end: FlushReason) {
-        let (state, from) = (downcast_state(state), batch.rows.len());
+        let (state, from) = (downcast_state::<ContentState>(state), batch.rows.len());
         self.0.flush(state.decoder.as_mut(), batch, now, end);
         state.assign_hashes(batch, from);
     }
     fn first_record_len(&self, bytes: &[u8]) -> usize {
         self.0.first_record_len(bytes)
     }
-}
-
-fn downcast_state(state: &mut dyn DynStageState) -> &mut ContentState {
-    state.as_any().downcast_mut().expect("the lane passes each decoder its own state")
 }
 
 impl DynStageState for ContentState {
