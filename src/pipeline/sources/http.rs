@@ -29,7 +29,7 @@ mod body;
 mod decoder;
 
 use body::ContentType;
-use decoder::RequestDecoder;
+use decoder::request_decoder;
 
 /// Entry in the list of source kinds.
 pub const KIND: SourceKind = SourceKind {
@@ -164,7 +164,7 @@ impl Protocol for LineProtocol {
             identity: Identity::Stream,
             origin: SharedOrigin::new(origin),
         };
-        (partition, Arc::new(RequestDecoder::new(self.max_line_bytes)))
+        (partition, request_decoder(self.max_line_bytes))
     }
 }
 

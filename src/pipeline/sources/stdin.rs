@@ -26,7 +26,7 @@ use crate::base::lexer::date_order::DateOrders;
 use crate::base::lexer::encoding::TextEncoding;
 use crate::base::net::tasks;
 use crate::pipeline::sources::shared::decode::{
-    ContentIds, LineEncoding, reserve, sample_dates, sniff, template_of,
+    ContentIds, reserve, sample_dates, sniff, template_of, with_encoding,
 };
 use crate::pipeline::sources::shared::exports::Export;
 use crate::pipeline::sources::shared::file_reader::decode_stream_as;
@@ -397,7 +397,7 @@ impl Stdin {
             }
         };
         // The reader has decoded the stream.
-        let decoder = LineEncoding::wrap(decoder, sniff(head), TextEncoding::default());
+        let decoder = with_encoding(decoder, sniff(head), TextEncoding::default());
         let decoder = if self.id.is_some() { ContentIds::wrap(decoder) } else { decoder };
         sender.open(partition, PartitionStart { decoder, saved: None, seq: 0, start: Value::Null })
     }

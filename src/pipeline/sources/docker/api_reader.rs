@@ -62,7 +62,7 @@ use crate::containers::client::{ReadTimeout, ResponseBody};
 use crate::containers::deployment::ContainerState;
 use crate::containers::events::to_seconds;
 use crate::containers::{Client, ClientError, Deployment, EngineProduct};
-use crate::pipeline::sources::shared::decode::{DockerStream, SinceFilter, StreamPositions};
+use crate::pipeline::sources::shared::decode::{DockerStream, StreamPositions, drop_before};
 use crate::pipeline::sources::shared::file_reader::container_seed;
 use crate::pipeline::sources::shared::lifecycle::report_gap;
 use crate::pipeline::sources::shared::{DynDecoder, PartitionStart};
@@ -284,7 +284,7 @@ impl ApiReader {
         let decoder: Arc<dyn DynDecoder> =
             Arc::new(DockerStream::new(shared.max_line_bytes, until_newline, streams));
         let decoder = match shared.since {
-            Some(since) => SinceFilter::wrap(decoder, since),
+            Some(since) => drop_before(decoder, since),
             None => decoder,
         };
         let tail_search = shared.sender.backlog_limit().filter(|_| saved.is_none()).map(|limit| {

@@ -1,42 +1,24 @@
 //! Decodes request bodies into lines, numbered per request.
 
-use crate::base::event::{Batch, FlushReason, NO_TIME, Nanos};
-use crate::pipeline::sources::shared::Decoder;
-use crate::pipeline::sources::shared::decode::{LineDecoder, LineState};
+use std::sync::Arc;
 
-/// Decodes request lines. A line's position is its index in the request, starting at [`Batch::offset`] for each batch.
-/// Its timestamp defaults to the request time.
-#[derive(Debug)]
-pub(super) struct RequestDecoder(LineDecoder);
+use crate::base::event::{Batch, NO_TIME};
+use crate::pipeline::sources::shared::DynDecoder;
+use crate::pipeline::sources::shared::decode::{LineDecoder, edit_rows};
 
-impl RequestDecoder {
-    /// Creates a decoder that truncates lines at `max_line_bytes`.
-    pub(super) fn new(max_line_bytes: usize) -> RequestDecoder {
-        RequestDecoder(LineDecoder::plain(max_line_bytes))
-    }
+/// Creates a decoder of request lines, which truncates them at `max_line_bytes`.
+pub(super) fn request_decoder(max_line_bytes: usize) -> Arc<dyn DynDecoder> {
+    edit_rows(Arc::new(LineDecoder::plain(max_line_bytes)), number_rows)
 }
 
-impl Decoder for RequestDecoder {
-    type State = LineState;
-
-    fn start(&self) -> LineState {
-        self.0.start()
-    }
-
-    fn decode(&self, state: &mut LineState, batch: &mut Batch, seq: u64) -> u64 {
-        let before = batch.rows.len();
-        let seq = self.0.decode(state, batch, seq);
-        let (offset, read_at) = (batch.offset, batch.read_at);
-        for (number, row) in batch.rows[before..].iter_mut().enumerate() {
-            row.position = offset + number as u64;
-            if row.timestamp == NO_TIME {
-                row.timestamp = read_at;
-            }
+/// A line's position is its index in the request, starting at [`Batch::offset`] for each batch. Its timestamp defaults to the
+/// request time.
+fn number_rows(batch: &mut Batch, first_row: usize) {
+    let (offset, read_at) = (batch.offset, batch.read_at);
+    for (number, row) in batch.rows[first_row..].iter_mut().enumerate() {
+        row.position = offset + number as u64;
+        if row.timestamp == NO_TIME {
+            row.timestamp = read_at;
         }
-        seq
-    }
-
-    fn flush(&self, state: &mut LineState, batch: &mut Batch, now: Nanos, end: FlushReason) {
-        self.0.flush(state, batch, now, end);
     }
 }

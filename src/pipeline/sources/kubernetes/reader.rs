@@ -23,7 +23,7 @@ use crate::base::event::{FlushReason, Identity, Nanos, PartitionId, SharedOrigin
 use crate::base::net::backoff::Backoff;
 use crate::containers::kubernetes::{ClusterError, ClusterState, LogQuery, ResponseBody, RunSlot};
 use crate::pipeline::sources::shared::backlog_limit::BacklogLimit;
-use crate::pipeline::sources::shared::decode::{DockerStream, SinceFilter, StreamPositions};
+use crate::pipeline::sources::shared::decode::{DockerStream, StreamPositions, drop_before};
 use crate::pipeline::sources::shared::file_reader::container_seed;
 use crate::pipeline::sources::shared::idle_timer::IdleTimer;
 use crate::pipeline::sources::shared::last_read::UnreadText;
@@ -117,7 +117,7 @@ impl RunReader {
         let cursor = position.unwrap_or_default().cursor;
         let decoder: Arc<dyn DynDecoder> =
             Arc::new(DockerStream::new(shared.max_line_bytes, false, StreamPositions::default()));
-        let decoder = since.map_or(decoder.clone(), |since| SinceFilter::wrap(decoder, since));
+        let decoder = since.map_or(decoder.clone(), |since| drop_before(decoder, since));
         let may_skip = saved.is_none() && !matches!(expectation, Expectation::From(_));
         let backlog_limit = shared.sender.backlog_limit().filter(|_| may_skip).zip(Some(decoder.clone()));
 

@@ -20,6 +20,7 @@ mod line_encoding;
 mod lines;
 pub(crate) mod partial_lines;
 mod prefix;
+mod row_edit;
 mod since;
 mod stream_positions;
 #[cfg(any(test, feature = "faults"))]
@@ -35,12 +36,13 @@ pub use detect::{Framing, sniff};
 pub use docker_stream::DockerStream;
 pub use json_file::JsonFile;
 pub use lifecycle::LifecycleDecoder;
-pub(crate) use line_encoding::{LineEncoding, mention_invalid_bytes};
+pub(crate) use line_encoding::{mention_invalid_bytes, with_encoding};
 pub(crate) use lines::has_late_prefix;
 pub use lines::{LineDecoder, LineState};
 pub use prefix::{PrefixLayout, PrefixNaming};
 pub(crate) use prefix::{owner_of_pod, service_of_task};
-pub use since::SinceFilter;
+pub(crate) use row_edit::edit_rows;
+pub use since::drop_before;
 pub use stream_positions::{StreamPositions, first_after, read_line};
 pub(crate) use unwrapped::UnwrappedPrefix;
 

@@ -4,51 +4,41 @@
 
 use std::sync::{Arc, Once};
 
-use serde_json::Value;
-
-use super::Framing;
-use crate::base::event::stage_state::DynStageState;
-use crate::base::event::{Batch, FlushReason, Nanos};
+use super::{Framing, edit_rows};
+use crate::base::event::Batch;
 use crate::base::lexer::encoding::TextEncoding;
 use crate::pipeline::sources::shared::DynDecoder;
 
-/// A decoder wrapper that converts rows to UTF-8, or mentions those that should be UTF-8 and are not.
-pub struct LineEncoding {
+/// Makes the decoder of `framing` convert rows to UTF-8, or mention those that should be UTF-8 and are not. A container's log is
+/// not checked, because no setting names its encoding.
+pub(crate) fn with_encoding(
     decoder: Arc<dyn DynDecoder>,
+    framing: Framing,
     encoding: TextEncoding,
+) -> Arc<dyn DynDecoder> {
+    if encoding.is_utf8() && !matches!(framing, Framing::Lines(_)) {
+        return decoder;
+    }
+    edit_rows(decoder, move |batch, first_row| convert(encoding, batch, first_row))
 }
 
-impl LineEncoding {
-    /// Wraps the decoder of `framing`. A container's log is not checked, because no setting names its encoding.
-    pub fn wrap(
-        decoder: Arc<dyn DynDecoder>,
-        framing: Framing,
-        encoding: TextEncoding,
-    ) -> Arc<dyn DynDecoder> {
-        if encoding.is_utf8() && !matches!(framing, Framing::Lines(_)) {
-            return decoder;
-        }
-        Arc::new(LineEncoding { decoder, encoding })
+fn convert(encoding: TextEncoding, batch: &mut Batch, first_row: usize) {
+    if encoding.is_utf8() && simdutf8::basic::from_utf8(batch.text.buf()).is_ok() {
+        return;
     }
 
-    fn convert(&self, batch: &mut Batch, first_row: usize) {
-        if self.encoding.is_utf8() && simdutf8::basic::from_utf8(batch.text.buf()).is_ok() {
-            return;
-        }
-
-        let mut scratch = Vec::new();
-        // The inside of a JSON string is UTF-8.
-        for row in batch.rows[first_row..].iter_mut().filter(|row| !row.raw.is_escaped()) {
-            let line = batch.text.plain(row.raw, &mut scratch);
-            if self.encoding.is_utf8() {
-                if simdutf8::basic::from_utf8(line).is_err() {
-                    return mention_invalid_bytes(&batch.partition.name);
-                }
-            } else if !line.is_ascii() {
-                let text = self.encoding.decode_line(line).into_owned();
-                row.raw = batch.text.push(text.as_bytes());
-                row.message = row.raw;
+    let mut scratch = Vec::new();
+    // The inside of a JSON string is UTF-8.
+    for row in batch.rows[first_row..].iter_mut().filter(|row| !row.raw.is_escaped()) {
+        let line = batch.text.plain(row.raw, &mut scratch);
+        if encoding.is_utf8() {
+            if simdutf8::basic::from_utf8(line).is_err() {
+                return mention_invalid_bytes(&batch.partition.name);
             }
+        } else if !line.is_ascii() {
+            let text = encoding.decode_line(line).into_owned();
+            row.raw = batch.text.push(text.as_bytes());
+            row.message = row.raw;
         }
     }
 }
@@ -62,27 +52,4 @@ pub(crate) fn mention_invalid_bytes(input: &str) {
              `--encoding windows-1252` or the source's `encoding: windows-1252`"
         );
     });
-}
-
-impl DynDecoder for LineEncoding {
-    fn start(&self) -> Box<dyn DynStageState> {
-        self.decoder.start()
-    }
-    fn restore(&self, saved: &Value) -> Result<Box<dyn DynStageState>, String> {
-        self.decoder.restore(saved)
-    }
-    fn decode(&self, state: &mut dyn DynStageState, batch: &mut Batch, seq: u64) -> u64 {
-        let first_row = batch.rows.len();
-        let seq = self.decoder.decode(state, batch, seq);
-        self.convert(batch, first_row);
-        seq
-    }
-    fn flush(&self, state: &mut dyn DynStageState, batch: &mut Batch, now: Nanos, end: FlushReason) {
-        let first_row = batch.rows.len();
-        self.decoder.flush(state, batch, now, end);
-        self.convert(batch, first_row);
-    }
-    fn first_record_len(&self, bytes: &[u8]) -> usize {
-        self.decoder.first_record_len(bytes)
-    }
 }

@@ -44,7 +44,7 @@ use crate::base::telemetry::failpoint;
 use crate::pipeline::checkpoint::machine_id::machine_id;
 use crate::pipeline::checkpoint::snapshot::SavedPartition;
 use crate::pipeline::sources::shared::decode::{
-    Framing, LineEncoding, SinceFilter, StreamPositions, first_after, sniff,
+    Framing, StreamPositions, drop_before, first_after, sniff, with_encoding,
 };
 use crate::pipeline::sources::shared::idle_timer::{self, IdleTimer};
 use crate::pipeline::sources::shared::sender::{BufferPermit, Position};
@@ -1144,9 +1144,9 @@ impl Tail {
         let named = cx.options.encoding;
         let encoding = self.state.open().map(|open| open.file.line_encoding(named));
         let encoding = encoding.or(named.is_ascii_compatible().then_some(named)).unwrap_or_default();
-        let decoder = LineEncoding::wrap(decoder, format, encoding);
+        let decoder = with_encoding(decoder, format, encoding);
         let decoder = match self.target.container.as_ref().and_then(|log| log.since) {
-            Some(since) => SinceFilter::wrap(decoder, since),
+            Some(since) => drop_before(decoder, since),
             None => decoder,
         };
         let opened = PartitionStart { decoder, saved: saved.map(Box::new), seq, start };
