@@ -17,7 +17,6 @@ use std::sync::Arc;
 use glob::Pattern;
 use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::Value;
 use tokio::runtime::Handle;
 
 use crate::base::config::canonical_path::Inode;
@@ -468,10 +467,6 @@ impl PathsProvider for ContainerLogs {
 
     fn options(&self) -> ReadOptions {
         self.source.options
-    }
-
-    fn path_of(&self, _key: &str, position: &Value) -> Option<PathBuf> {
-        FilePosition::path_of(position)
     }
 }
 

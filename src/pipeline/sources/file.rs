@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use schemars::JsonSchema;
 use serde::Deserialize;
-use serde_json::Value;
 use tokio::runtime::Handle;
 
 use super::container_files::docker_origin;
@@ -21,9 +20,7 @@ use crate::base::net::tasks;
 use crate::mcp::desktop::server_of_log;
 use crate::pipeline::sources::shared::decode::template_of;
 use crate::pipeline::sources::shared::exports::UnwrappedFiles;
-use crate::pipeline::sources::shared::file_reader::{
-    self, FilePosition, FileTarget, PathsProvider, ReadOptions,
-};
+use crate::pipeline::sources::shared::file_reader::{self, FileTarget, PathsProvider, ReadOptions};
 use crate::pipeline::sources::shared::path_patterns::{PathPatterns, longest, validate_line_limit};
 use crate::pipeline::sources::shared::{
     RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, text_schema,
@@ -269,9 +266,5 @@ impl PathsProvider for GlobPaths {
 
     fn options(&self) -> ReadOptions {
         self.options
-    }
-
-    fn path_of(&self, _key: &str, position: &Value) -> Option<PathBuf> {
-        FilePosition::path_of(position)
     }
 }

@@ -7,15 +7,13 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 
-use serde_json::Value;
 use tokio::sync::mpsc::UnboundedSender;
 
 use crate::base::event::{Nanos, Origin, SharedOrigin};
 use crate::containers::Deployment;
 use crate::pipeline::sources::shared::decode::sniff;
 use crate::pipeline::sources::shared::file_reader::{
-    ContainerLog, FilePosition, FileTarget, GapReport, PathsProvider, RunBoundaries, RunBoundary, Waker,
-    container_seed,
+    ContainerLog, FileTarget, GapReport, PathsProvider, RunBoundaries, RunBoundary, Waker, container_seed,
 };
 
 /// Bytes read to detect a file's format.
@@ -189,10 +187,6 @@ impl PathsProvider for LogFiles {
             paths.remove(path);
         }
         Some(found)
-    }
-
-    fn path_of(&self, _key: &str, position: &Value) -> Option<PathBuf> {
-        FilePosition::path_of(position)
     }
 
     fn set_waker(&mut self, waker: Waker) {

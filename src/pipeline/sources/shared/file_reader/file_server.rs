@@ -98,9 +98,6 @@ pub(crate) trait PathsProvider: Send {
         false
     }
 
-    /// The path for a saved partition key and position.
-    fn path_of(&self, key: &str, position: &serde_json::Value) -> Option<PathBuf>;
-
     /// How to read the files.
     fn options(&self) -> ReadOptions {
         ReadOptions::default()

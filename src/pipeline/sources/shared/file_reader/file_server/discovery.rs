@@ -427,7 +427,7 @@ impl FileServer {
                 return;
             }
             let Some(position) = cx.sender.peek(&key) else { continue };
-            let Some(path) = self.provider.path_of(&key, &position) else { continue };
+            let Some(path) = FilePosition::path_of(&position) else { continue };
             let parent = parent_key(&key);
             if parent.is_none() && self.paths.contains_key(path.as_path()) {
                 continue;
