@@ -24,7 +24,9 @@ pub(super) fn check(
         let Some(entry) = entries.iter().find(|entry| entry.name == branch.name) else { continue };
         let files = output_files(sink.as_ref());
         let range = entry.settings().range_at(&["path"]);
-        let reads = |path: &PathBuf| sources.iter().find_map(|planned| planned.source.matching_pattern(path));
+        let reads = |path: &PathBuf| {
+            sources.iter().find_map(|planned| planned.source.paths()?.matching_pattern(path))
+        };
         if let Some(pattern) = files.iter().find_map(reads) {
             let message = format!("this output file is also read as input by `{pattern}`");
             let help = "write to another file, or exclude this one from the source";

@@ -71,7 +71,7 @@ impl PlannedSource {
 
         // Only the source `file` has paths as its keys.
         if self.kind == crate::pipeline::sources::file::KIND.name {
-            self.source.matching_pattern(Path::new(log)).is_some()
+            self.source.paths().and_then(|paths| paths.matching_pattern(Path::new(log))).is_some()
         } else {
             self.source.resumes() && !Path::new(log).is_absolute()
         }
@@ -80,7 +80,7 @@ impl PlannedSource {
 
 /// A source of files is identified by their resolved paths, since equal settings name other files in another folder.
 fn source_hash(entry: &Component, planned: &PlannedSource) -> String {
-    let patterns = planned.source.patterns();
+    let patterns = planned.source.paths().map(|paths| paths.included()).unwrap_or_default();
     let input = if patterns.is_empty() {
         entry.settings.to_json()
     } else {

@@ -212,12 +212,8 @@ impl Source for ContainerFiles {
         self.paths.skip_output(file);
     }
 
-    fn patterns(&self) -> &[String] {
-        self.paths.included()
-    }
-
-    fn matching_pattern(&self, path: &Path) -> Option<&str> {
-        self.paths.matching_pattern(path)
+    fn paths(&self) -> Option<&PathPatterns> {
+        Some(&self.paths)
     }
 
     fn selection_warning(&self) -> Option<String> {

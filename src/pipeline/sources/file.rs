@@ -112,12 +112,8 @@ impl Source for FileSource {
         self.files.paths.skip_output(file);
     }
 
-    fn patterns(&self) -> &[String] {
-        self.files.paths.included()
-    }
-
-    fn matching_pattern(&self, path: &Path) -> Option<&str> {
-        self.files.paths.matching_pattern(path)
+    fn paths(&self) -> Option<&PathPatterns> {
+        Some(&self.files.paths)
     }
 
     fn selection_warning(&self) -> Option<String> {

@@ -5,7 +5,6 @@
 //! * Positions are opaque to the engine: any JSON value from which the source can resume exactly.
 
 use std::any::Any;
-use std::path::Path;
 
 use serde_json::Value;
 
@@ -135,7 +134,9 @@ pub trait Source: Any + Send {
     fn schema(&self) -> Schema;
 
     /// Whether a partition can be read again from a saved position (a file) or not (standard input).
-    fn resumes(&self) -> bool;
+    fn resumes(&self) -> bool {
+        false
+    }
 
     /// Whether the source ends by itself, even in a run that follows. Its failure is then a past loss.
     fn is_finite(&self) -> bool {
@@ -158,12 +159,7 @@ pub trait Source: Any + Send {
     }
 
     /// The paths and patterns of the files that it reads.
-    fn patterns(&self) -> &[String] {
-        &[]
-    }
-
-    /// The configured path or pattern that matches `path`, whether or not the file exists yet.
-    fn matching_pattern(&self, _path: &Path) -> Option<&str> {
+    fn paths(&self) -> Option<&path_patterns::PathPatterns> {
         None
     }
 

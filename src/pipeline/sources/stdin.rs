@@ -109,10 +109,6 @@ impl Source for Stdin {
         stream_schema("stdin")
     }
 
-    fn resumes(&self) -> bool {
-        false
-    }
-
     fn is_finite(&self) -> bool {
         true
     }

@@ -137,10 +137,6 @@ impl Source for Syslog {
         true
     }
 
-    fn resumes(&self) -> bool {
-        false
-    }
-
     fn run(
         self: Box<Self>,
         sender: SourceSender,

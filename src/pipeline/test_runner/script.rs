@@ -253,10 +253,6 @@ impl Source for ScriptedSource {
         self.schema.clone()
     }
 
-    fn resumes(&self) -> bool {
-        false
-    }
-
     fn run(
         self: Box<Self>,
         sender: SourceSender,

@@ -91,7 +91,7 @@ fn normalize(path: &Path) -> PathBuf {
 
 /// Include and exclude patterns.
 #[derive(Debug)]
-pub(crate) struct PathPatterns {
+pub struct PathPatterns {
     include: Vec<String>,
     /// The include patterns as paths. A shell may have expanded a glob to thousands of them.
     literals: HashSet<PathBuf>,

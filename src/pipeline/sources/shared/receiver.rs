@@ -162,10 +162,6 @@ impl Source for Receiver {
         true
     }
 
-    fn resumes(&self) -> bool {
-        false
-    }
-
     fn run(
         self: Box<Self>,
         sender: SourceSender,

@@ -59,10 +59,6 @@ impl Source for StreamServer {
         true
     }
 
-    fn resumes(&self) -> bool {
-        false
-    }
-
     fn run(
         self: Box<Self>,
         sender: SourceSender,
