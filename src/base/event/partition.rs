@@ -50,6 +50,12 @@ pub struct Origin {
 }
 
 impl Origin {
+    /// The origin with this deployment, and the template that its name shows.
+    pub fn of_deployment(deployment: Option<String>) -> Origin {
+        let template = deployment.as_deref().and_then(template_of).map(str::to_owned);
+        Origin { deployment, template, ..Origin::default() }
+    }
+
     /// Whether the log is a balancer's.
     pub fn is_balancer(&self) -> bool {
         self.labels.iter().any(|(key, _)| key == BALANCER)

@@ -234,14 +234,9 @@ impl PathsProvider for GlobPaths {
         let container = self.docker_metadata.then(|| docker_origin(path)).flatten();
         let original = self.unwrapped.as_ref().and_then(|files| files.names.get(path));
         let of_client = server_of_log(original.map_or(path, Path::new)).filter(|_| self.deployment.is_none());
-        let origin =
-            container.or(of_client.map(|(client, server)| client.to_origin(server))).unwrap_or_else(|| {
-                Origin {
-                    template: deployment.as_deref().and_then(template_of).map(str::to_owned),
-                    deployment,
-                    ..Origin::default()
-                }
-            });
+        let origin = container
+            .or(of_client.map(|(client, server)| client.to_origin(server)))
+            .unwrap_or_else(|| Origin::of_deployment(deployment));
         let key: Arc<str> = path.to_string_lossy().into();
         let name = original.map_or(key.clone(), |name| name.as_str().into());
 

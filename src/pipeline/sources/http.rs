@@ -19,7 +19,6 @@ use crate::base::config::units::{Interval, Size};
 use crate::base::config::{Diags, Settings};
 use crate::base::event::{Identity, Origin, PartitionId, Schema, SharedOrigin};
 use crate::base::net::http_server::{ServerResponse, response};
-use crate::pipeline::sources::shared::decode::template_of;
 use crate::pipeline::sources::shared::path_patterns::{longest, validate_line_limit};
 use crate::pipeline::sources::shared::receiver::{BodyLines, Protocol, ReceiverSettings, Refusal};
 use crate::pipeline::sources::shared::sender::PartitionOrigins;
@@ -151,12 +150,7 @@ impl Protocol for LineProtocol {
     }
 
     fn partition(&self, slot: usize, _origins: &Arc<PartitionOrigins>) -> (PartitionId, Arc<dyn DynDecoder>) {
-        let deployment = self.deployment.clone();
-        let origin = Origin {
-            template: deployment.as_deref().and_then(template_of).map(str::to_owned),
-            deployment,
-            ..Origin::default()
-        };
+        let origin = Origin::of_deployment(self.deployment.clone());
         let partition = PartitionId {
             key: format!("http/{slot}"),
             name: format!("http {}", self.listen),

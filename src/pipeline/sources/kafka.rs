@@ -25,7 +25,6 @@ use crate::base::event::{BoxFuture, Origin, Schema, SharedOrigin};
 use crate::base::net::kafka::client_config;
 use crate::base::net::tasks;
 use crate::pipeline::sinks::shared::kafka_cluster::{ClusterSettings, ReservedOptions};
-use crate::pipeline::sources::shared::decode::template_of;
 use crate::pipeline::sources::shared::path_patterns::{longest, validate_line_limit};
 use crate::pipeline::sources::shared::{
     RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, stream_schema,
@@ -228,12 +227,7 @@ impl Kafka {
         };
         let topics: Vec<&str> = self.settings.topics.iter().map(String::as_str).collect();
         consumer.subscribe(&topics).map_err(to_error)?;
-        let deployment = self.settings.deployment;
-        let origin = Origin {
-            template: deployment.as_deref().and_then(template_of).map(str::to_owned),
-            deployment,
-            ..Origin::default()
-        };
+        let origin = Origin::of_deployment(self.settings.deployment);
         let member = GroupMember {
             access: sender.progress().sources.add_reader(sender.health()),
             refused_at: None,

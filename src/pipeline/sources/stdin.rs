@@ -25,9 +25,7 @@ use crate::base::event::{BoxFuture, FlushReason, Identity, Origin, PartitionId, 
 use crate::base::lexer::date_order::DateOrders;
 use crate::base::lexer::encoding::TextEncoding;
 use crate::base::net::tasks;
-use crate::pipeline::sources::shared::decode::{
-    ContentIds, reserve, sample_dates, sniff, template_of, with_encoding,
-};
+use crate::pipeline::sources::shared::decode::{ContentIds, reserve, sample_dates, sniff, with_encoding};
 use crate::pipeline::sources::shared::exports::Export;
 use crate::pipeline::sources::shared::file_reader::decode_stream_as;
 use crate::pipeline::sources::shared::idle_timer::IdleTimer;
@@ -374,11 +372,7 @@ impl Stdin {
     }
 
     fn open(&self, sender: &SourceSender, head: &[u8]) -> PartitionSender {
-        let origin = Origin {
-            template: self.deployment.as_deref().and_then(template_of).map(str::to_owned),
-            deployment: self.deployment.clone(),
-            ..Origin::default()
-        };
+        let origin = Origin::of_deployment(self.deployment.clone());
         let partition = PartitionId {
             key: "stdin".to_owned(),
             name: "stdin".to_owned(),

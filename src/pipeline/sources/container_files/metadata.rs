@@ -31,12 +31,7 @@ pub(super) fn from_path(path: &Path) -> ContainerInfo {
         return ContainerInfo { key, origin };
     }
     let stem = path.file_stem().map(|stem| stem.to_string_lossy().into_owned()).unwrap_or_default();
-    let origin = Origin {
-        template: template_of(&stem).map(str::to_owned),
-        container: Some(stem.clone()),
-        deployment: Some(stem),
-        ..Origin::default()
-    };
+    let origin = Origin { container: Some(stem.clone()), ..Origin::of_deployment(Some(stem)) };
     ContainerInfo { key, origin }
 }
 

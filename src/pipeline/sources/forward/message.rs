@@ -11,7 +11,7 @@
 use super::members::{Record, RelayedLine, TextMember};
 use super::msgpack::{Reader, Token};
 use crate::base::event::envelope::text_members;
-use crate::base::event::{NO_TIME, Nanos, Origin, OutputStream, SECOND, template_of};
+use crate::base::event::{NO_TIME, Nanos, Origin, OutputStream, SECOND};
 use crate::pipeline::sources::container_files::container_origin;
 use crate::pipeline::sources::shared::receiver::relayed_lines::{Line, LineOrigin, Lines, MAX_NAME_BYTES};
 use crate::pipeline::sources::shared::receiver::{ContentEncoding, Refusal, buffer_limit};
@@ -122,10 +122,8 @@ impl Converter {
     pub fn convert(&mut self, message: &Message<'_>, out: &mut Lines) -> Result<(), Refusal> {
         let tag = String::from_utf8_lossy(message.tag);
         let origin = LineOrigin::from(Origin {
-            deployment: Some(tag.to_string()),
-            template: template_of(&tag).map(str::to_owned),
             labels: vec![(TAG_LABEL.to_owned(), tag.to_string())],
-            ..Origin::default()
+            ..Origin::of_deployment(Some(tag.to_string()))
         });
         let entries = match message.entries {
             Entries::One(entry) => return self.add_entry(entry, &origin, out).ok_or_else(malformed),
