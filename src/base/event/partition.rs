@@ -204,6 +204,12 @@ pub struct PartitionId {
 }
 
 impl PartitionId {
+    /// A partition without key, name or origin, for a batch that no source has read.
+    pub fn unnamed(identity: Identity) -> Arc<PartitionId> {
+        let (key, name) = (String::new(), String::new());
+        Arc::new(PartitionId { key, name, path: None, identity, origin: Arc::default() })
+    }
+
     /// The server of the records that name none.
     pub fn server_name(&self) -> &str {
         self.origin.undated_name.as_deref().unwrap_or(&self.name)

@@ -86,11 +86,7 @@ enum BranchPayload {
 
 /// A batch to reuse for any partition.
 fn empty_batch() -> Batch {
-    let (key, name) = (String::new(), String::new());
-    Batch::new(
-        Arc::new(PartitionId { key, name, path: None, identity: Identity::Stream, origin: Arc::default() }),
-        Text::default(),
-    )
+    Batch::new(PartitionId::unnamed(Identity::Stream), Text::default())
 }
 
 impl Lane {

@@ -1,7 +1,6 @@
 //! Runs stages over single records, outside a pipeline run.
 
 use std::panic::catch_unwind;
-use std::sync::Arc;
 
 use tracing::subscriber::{NoSubscriber, with_default};
 
@@ -69,14 +68,10 @@ fn parse_time(framing: Framing, line: &[u8], read_at: Nanos) -> Option<Nanos> {
 
 /// A batch with this text and no rows.
 fn to_batch(text: &[u8]) -> Batch {
-    let partition = PartitionId {
-        key: String::new(),
-        name: String::new(),
-        path: None,
-        identity: Identity::Stream,
-        origin: Arc::default(),
-    };
-    Batch::new(Arc::new(partition), Text::new(Buffer { bytes: text.to_vec(), lease: None }))
+    Batch::new(
+        PartitionId::unnamed(Identity::Stream),
+        Text::new(Buffer { bytes: text.to_vec(), lease: None }),
+    )
 }
 
 #[cfg(test)]

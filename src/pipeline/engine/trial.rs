@@ -113,19 +113,12 @@ fn add_records(batch: &Batch, is_open: bool, outline: &mut Outline) {
 
 impl TrialPlan {
     fn new_run(&self, decoder: Arc<dyn DynDecoder>, identity: Identity, keep: usize) -> TrialRun<'_> {
-        let partition = PartitionId {
-            key: String::new(),
-            name: String::new(),
-            path: None,
-            identity,
-            origin: Arc::default(),
-        };
         TrialRun {
             plan: self,
             decoder_state: decoder.start(),
             decoder,
             states: stage_runner::new_states(&self.stages),
-            batch: Batch::new(Arc::new(partition), Text::default()),
+            batch: Batch::new(PartitionId::unnamed(identity), Text::default()),
             seq: SKIPPED_RECORDS,
             keep,
             last: BTreeMap::new(),
