@@ -20,6 +20,11 @@ pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stat
     tokio::task::spawn_blocking(boxed)
 }
 
+/// Waits for blocking work on another thread. Its panic continues in the caller.
+pub async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    spawn_blocking(work).await.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
+}
+
 /// Like `Runtime::block_on`, with one copy for all result types.
 pub fn block_on<T>(runtime: &Runtime, work: impl Future<Output = T>) -> T {
     let work = Box::pin(work);

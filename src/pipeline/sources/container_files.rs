@@ -276,10 +276,7 @@ impl Source for ContainerFiles {
                 sender.confirm_last_read();
                 Ok(())
             };
-            match tasks::spawn_blocking(task).await {
-                Ok(result) => result,
-                Err(error) => std::panic::resume_unwind(error.into_panic()),
-            }
+            tasks::run_blocking(task).await
         })
     }
 }

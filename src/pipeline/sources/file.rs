@@ -172,10 +172,7 @@ impl Source for FileSource {
                 sender.confirm_last_read();
                 Ok(())
             };
-            match tasks::spawn_blocking(task).await {
-                Ok(result) => result,
-                Err(error) => std::panic::resume_unwind(error.into_panic()),
-            }
+            tasks::run_blocking(task).await
         })
     }
 }

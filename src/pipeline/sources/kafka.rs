@@ -172,12 +172,7 @@ impl Source for Kafka {
         mode: RunMode,
         shutdown: Shutdown,
     ) -> BoxFuture<'static, Result<(), SourceError>> {
-        Box::pin(async move {
-            match tasks::spawn_blocking(move || self.read(sender, mode, shutdown)).await {
-                Ok(result) => result,
-                Err(error) => std::panic::resume_unwind(error.into_panic()),
-            }
-        })
+        Box::pin(tasks::run_blocking(move || self.read(sender, mode, shutdown)))
     }
 }
 

@@ -120,10 +120,7 @@ impl Source for Stdin {
         Box::pin(async move {
             let handle = Handle::current();
             let task = move || self.read(std::io::stdin(), sender, mode.live, &shutdown, &handle);
-            match tasks::spawn_blocking(task).await {
-                Ok(result) => result,
-                Err(error) => std::panic::resume_unwind(error.into_panic()),
-            }
+            tasks::run_blocking(task).await
         })
     }
 }
