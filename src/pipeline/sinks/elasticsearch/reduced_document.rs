@@ -8,10 +8,10 @@
 //! * No value is lost.
 
 use std::borrow::Cow;
-use std::fmt;
 
-use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
+use serde::Deserialize;
 use serde_json::value::RawValue;
+use serde_with::{As, Map, Same};
 
 use crate::base::text::ndjson::write_key;
 
@@ -67,27 +67,9 @@ impl ReductionLevel {
 }
 
 /// The members of an object, in order and with unparsed values.
-struct ObjectMembers<'a>(Vec<(String, &'a RawValue)>);
-
-impl<'de: 'a, 'a> Deserialize<'de> for ObjectMembers<'a> {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<ObjectMembers<'a>, D::Error> {
-        struct Read;
-        impl<'de> Visitor<'de> for Read {
-            type Value = ObjectMembers<'de>;
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("an object")
-            }
-            fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<ObjectMembers<'de>, A::Error> {
-                let mut members = Vec::new();
-                while let Some(member) = map.next_entry()? {
-                    members.push(member);
-                }
-                Ok(ObjectMembers(members))
-            }
-        }
-        deserializer.deserialize_map(Read)
-    }
-}
+#[derive(Deserialize)]
+#[serde(transparent)]
+struct ObjectMembers<'a>(#[serde(borrow, with = "As::<Map<Same, Same>>")] Vec<(String, &'a RawValue)>);
 
 /// A document split into retained and moved members. Every member starts with a comma.
 struct ReducedDocument {
