@@ -331,7 +331,7 @@ impl Stdin {
         is_over: &dyn Fn() -> bool,
         handle: &Handle,
     ) -> bool {
-        let permit = loop {
+        let mut permit = loop {
             if let Some(permit) = sender.try_acquire(ready) {
                 break permit;
             }
@@ -343,7 +343,6 @@ impl Stdin {
                 return false;
             }
         };
-        let mut permit = permit;
         permit.buffer.clear();
         permit.buffer.extend_from_slice(&input.pending[..ready]);
         let offset = input.offset;

@@ -45,13 +45,7 @@ pub(super) fn from_http(reply: &HttpResponse, sent: usize, to: &str) -> Result<S
         let body =
             message.filter(|message| !message.is_empty()).map_or_else(|| reply.body.clone(), Bytes::from);
         let is_disallowed = memchr::memmem::find(&body, DISALLOWED.as_bytes()).is_some();
-        let decoded = HttpResponse {
-            status: reply.status,
-            headers: reply.headers.clone(),
-            body,
-            is_truncated: reply.is_truncated,
-            secrets: reply.secrets.clone(),
-        };
+        let decoded = HttpResponse { body, ..reply.clone() };
         return match decoded.check(to) {
             // Every record has attributes, so this is not caused by any one record.
             Err(RequestError::Rejected { reason, .. }) if is_disallowed => Err(RequestError::Denied {

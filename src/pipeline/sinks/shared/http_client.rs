@@ -84,7 +84,7 @@ pub struct HttpClient {
 }
 
 /// A buffered HTTP response.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct HttpResponse {
     /// Status code.
     pub status: StatusCode,

@@ -230,7 +230,7 @@ pub(crate) fn report_gap(
 }
 
 async fn forward(source: &SourceSender, open: &mut OpenPartitions, record: LifecycleRecord) -> bool {
-    let (sender, last) = match open.remove(&record.id) {
+    let (mut sender, mut last) = match open.remove(&record.id) {
         Some(open) => open,
         None => {
             let key = lifecycle_key(&record.id);
@@ -251,22 +251,15 @@ async fn forward(source: &SourceSender, open: &mut OpenPartitions, record: Lifec
                 origin: SharedOrigin::new(origin),
             };
             let start = json!({ "life": i64::MIN });
-            (
-                source.open(
-                    partition,
-                    PartitionStart {
-                        decoder: Arc::new(LifecycleDecoder),
-                        saved: saved.map(Box::new),
-                        seq,
-                        start,
-                    },
-                ),
-                last,
-            )
+            let opened = PartitionStart {
+                decoder: Arc::new(LifecycleDecoder),
+                saved: saved.map(Box::new),
+                seq,
+                start,
+            };
+            (source.open(partition, opened), last)
         }
     };
-    let mut sender = sender;
-    let mut last = last;
     let mut text = String::new();
     for (time, line) in &record.lines {
         // The container engine replays past events after mcpp restarts. A gap has mcpp's time, and may overtake them.

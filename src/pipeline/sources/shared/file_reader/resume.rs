@@ -218,11 +218,7 @@ pub(super) fn locate(position: &FilePosition, path: &Path, known_paths: &KnownPa
     if let Some((_, at)) = best {
         let (path, id) = files[at].clone();
         let mut pending = from_zero(&files[at + 1..]);
-        pending.push_front(PendingFile {
-            path,
-            start: StartAt::Position(Box::new(position.clone())),
-            id: Some(id),
-        });
+        pending.push_front(PendingFile::at(path, id, position.clone()));
         return ResumedFiles { files: pending, exact: true, lost_bytes: None };
     }
     let empty = position.fingerprint.is_empty() && position.offset == 0;
