@@ -98,8 +98,7 @@ fn paths() -> Vec<String> {
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
     let settings: ContainerFilesSettings = given.read(diags)?;
     let longest = validate_line_limit(given, diags, "longest_line", settings.longest_line);
-    let paths =
-        PathPatterns::from_settings(given, diags, ("paths", &settings.paths), ("exclude", &settings.exclude));
+    let paths = PathPatterns::from_settings(given, diags, &settings.paths, &settings.exclude);
     let names = parse_patterns("names", &settings.names, given, diags);
     let namespaces = parse_patterns("namespaces", &settings.namespaces, given, diags);
     let options = ReadOptions::new(settings.verbatim, settings.ignore_older);

@@ -73,8 +73,7 @@ pub struct FileSettings {
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<Box<dyn Source>> {
     let settings: FileSettings = given.read(diags)?;
     let longest = validate_line_limit(given, diags, "longest_line", settings.longest_line);
-    let paths =
-        PathPatterns::from_settings(given, diags, ("paths", &settings.paths), ("exclude", &settings.exclude));
+    let paths = PathPatterns::from_settings(given, diags, &settings.paths, &settings.exclude);
     let encoding = given.encoding_at(&["encoding"], settings.encoding.as_deref(), diags)?;
     Some(Box::new(FileSource {
         files: GlobPaths {

@@ -114,13 +114,13 @@ pub struct PathPatterns {
 }
 
 impl PathPatterns {
-    /// Parses the settings `include_key` and `exclude_key`. Relative patterns are resolved against the pipeline file's
+    /// Parses the settings `paths` and `exclude`. Relative patterns are resolved against the pipeline file's
     /// directory.
     pub(crate) fn from_settings(
         settings: &Settings<'_>,
         diags: &mut Diags,
-        (include_key, include): (&str, &[String]),
-        (exclude_key, exclude): (&str, &[String]),
+        include: &[String],
+        exclude: &[String],
     ) -> Option<PathPatterns> {
         let mut good = true;
         let mut absolute = |key: &str, at: usize, text: &String| {
@@ -153,16 +153,16 @@ impl PathPatterns {
         };
         let written = include.to_vec();
         let include: Vec<_> =
-            include.iter().enumerate().map(|(at, text)| absolute(include_key, at, text).0).collect();
+            include.iter().enumerate().map(|(at, text)| absolute("paths", at, text).0).collect();
         let names = exclude.iter().filter(|text| !text.contains('/'));
         let names = names.filter_map(|text| Pattern::new(text).ok()).collect();
         let exclude = exclude.iter().enumerate().filter_map(|(at, text)| {
-            let (full, pattern) = absolute(exclude_key, at, text);
+            let (full, pattern) = absolute("exclude", at, text);
             pattern.and(Pattern::new(&normalize(Path::new(&full)).to_string_lossy()).ok())
         });
         let exclude: Vec<_> = exclude.collect();
         if include.is_empty() {
-            let help = Some(format!("write {include_key}: [\"logs/*.log\"]"));
+            let help = Some("write paths: [\"logs/*.log\"]".to_owned());
             diags.error(settings.range(), "no paths specified", "nothing to read", help);
             good = false;
         }

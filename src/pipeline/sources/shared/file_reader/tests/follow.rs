@@ -10,8 +10,7 @@ use crate::pipeline::sources::shared::path_patterns::PathPatterns;
 /// Follows a pattern like the `file` source, with a clock that [`Running::skip_millis`] moves.
 pub(super) fn follow(dir: &Path, pattern: &str, saved: HashMap<String, SavedPartition>) -> Running {
     let (given, patterns) = (Settings { node: &node(&paths(&[pattern])), dir }, [pattern.to_owned()]);
-    let paths =
-        PathPatterns::from_settings(&given, &mut Diags::default(), ("paths", &patterns), ("exclude", &[]));
+    let paths = PathPatterns::from_settings(&given, &mut Diags::default(), &patterns, &[]);
     let provider = Box::new(GlobPaths {
         unwrapped: None,
         paths: paths.unwrap(),
