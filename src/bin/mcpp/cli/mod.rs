@@ -44,6 +44,7 @@ mod server_flags;
 mod signals;
 pub mod spool;
 pub mod status;
+mod status_thread;
 pub mod tap;
 mod terminal;
 pub mod test;

@@ -4,36 +4,28 @@
 
 use std::io::IsTerminal;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::JoinHandle;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
+use super::status_thread::StatusThread;
 use mcpp::base::telemetry::Progress;
 use mcpp::base::telemetry::follow_status::lock_terminal;
 
 /// Delay before the bar appears.
 const INITIAL_DELAY: Duration = Duration::from_millis(700);
 
-/// An active progress bar, removed on drop.
-pub(super) struct ProgressLine {
-    done: Arc<AtomicBool>,
-    thread: Option<JoinHandle<()>>,
-}
-
-/// Shows the combined progress of all pipelines, if stderr is a terminal.
-pub(super) fn show(all: Vec<Arc<Progress>>) -> Option<ProgressLine> {
+/// Shows the combined progress of all pipelines until the result is dropped, if stderr is a terminal.
+pub(super) fn show(all: Vec<Arc<Progress>>) -> Option<StatusThread> {
     if !std::io::stderr().is_terminal() {
         return None;
     }
-    let done = Arc::new(AtomicBool::new(false));
-    let stop = done.clone();
-    let thread = std::thread::Builder::new().name("progress".to_owned()).spawn(move || {
+    let thread = StatusThread::spawn("progress", move |done| {
         // The bar measures the rate from its creation, and is drawn at its first update.
         let bar = ProgressBar::with_draw_target(Some(0), ProgressDrawTarget::stderr());
         std::thread::park_timeout(INITIAL_DELAY);
-        while !stop.load(Ordering::Relaxed) {
+        while !done.load(Ordering::Relaxed) {
             let mut terminal = lock_terminal();
             if terminal.used {
                 // Clearing the bar would erase other output.
@@ -63,7 +55,7 @@ pub(super) fn show(all: Vec<Arc<Progress>>) -> Option<ProgressLine> {
         bar.finish_and_clear();
         terminal.bar = false;
     });
-    Some(ProgressLine { done, thread: thread.ok() })
+    Some(thread)
 }
 
 /// The style of a bar that counts bytes. `total` is 0 if it is unknown.
@@ -73,14 +65,4 @@ pub(super) fn style(total: u64) -> ProgressStyle {
         _ => "{bytes} of {total_bytes}, {binary_bytes_per_sec}, {eta} left {wide_bar}",
     };
     ProgressStyle::with_template(template).expect("the template is valid")
-}
-
-impl Drop for ProgressLine {
-    fn drop(&mut self) {
-        self.done.store(true, Ordering::Relaxed);
-        if let Some(thread) = self.thread.take() {
-            thread.thread().unpark();
-            drop(thread.join());
-        }
-    }
 }

@@ -2,11 +2,11 @@
 
 use std::io::IsTerminal;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::JoinHandle;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use crate::cli::printing::{draw_status_line, print_notice};
+use crate::cli::status_thread::StatusThread;
 use mcpp::base::event::nanos;
 use mcpp::base::telemetry::Progress;
 use mcpp::base::telemetry::follow_status::{FollowNotice, lock_terminal, lock_terminal_for_output};
@@ -18,20 +18,12 @@ const IDLE_DELAY: Duration = Duration::from_secs(3);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Prints status output until dropped.
-pub(super) struct FollowScreen {
-    done: Arc<AtomicBool>,
-    thread: Option<JoinHandle<()>>,
-}
-
 /// Starts the status thread. `sink` names the output sink; `waiting` is printed when nothing is left to read.
-pub(super) fn start(progress: Arc<Progress>, sink: &'static str, waiting: &'static str) -> FollowScreen {
-    let done = Arc::new(AtomicBool::new(false));
-    let stop = done.clone();
+pub(super) fn start(progress: Arc<Progress>, sink: &'static str, waiting: &'static str) -> StatusThread {
     let is_terminal = std::io::stderr().is_terminal();
-    let body = move || {
+    StatusThread::spawn("screen", move |done| {
         let (mut matched, mut changed) = (0, Instant::now());
-        while !stop.load(Ordering::Relaxed) {
+        while !done.load(Ordering::Relaxed) {
             std::thread::park_timeout(POLL_INTERVAL);
             print_notices(&progress, Some(waiting));
             let now = delivered(&progress, sink);
@@ -40,20 +32,15 @@ pub(super) fn start(progress: Arc<Progress>, sink: &'static str, waiting: &'stat
             }
             if is_terminal && changed.elapsed() >= IDLE_DELAY {
                 let last = progress.follow.last_read().map(|(name, at)| (name, at.elapsed()));
-                redraw(&status_line(
-                    progress.follow.deployments.get(),
-                    progress.records.get(),
-                    matched,
-                    last,
-                ));
+                let text =
+                    status_line(progress.follow.deployments.get(), progress.records.get(), matched, last);
+                draw_status_line(&mut lock_terminal(), &text);
             }
         }
         drop(lock_terminal_for_output());
         // The run is over, so omit the waiting message.
         print_notices(&progress, None);
-    };
-    let thread = std::thread::Builder::new().name("screen".to_owned()).spawn(body);
-    FollowScreen { done, thread: thread.ok() }
+    })
 }
 
 /// Prints the pending notices, one per line.
@@ -75,10 +62,6 @@ fn print_notices(progress: &Progress, waiting: Option<&str>) {
     }
 }
 
-fn redraw(text: &str) {
-    draw_status_line(&mut lock_terminal(), text);
-}
-
 fn delivered(progress: &Progress, sink: &str) -> u64 {
     let branches = progress.branches.get().into_iter().flatten();
     branches.filter(|(name, _)| name == sink).map(|(_, counters)| counters.delivered.get()).sum()
@@ -91,17 +74,6 @@ fn status_line(deployments: u64, read: u64, matched: u64, last: Option<(String, 
         text += &format!(" · last line {} ago ({name})", time_span(nanos(ago)));
     }
     text
-}
-
-impl Drop for FollowScreen {
-    fn drop(&mut self) {
-        self.done.store(true, Ordering::Relaxed);
-        if let Some(thread) = self.thread.take() {
-            thread.thread().unpark();
-            // A panic in the thread has already been reported.
-            drop(thread.join());
-        }
-    }
 }
 
 #[cfg(test)]

@@ -7,9 +7,9 @@
 use std::io::IsTerminal;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use crate::cli::status_thread::StatusThread;
 use crate::cli::{print_notice, progress};
 use mcpp::base::event::{SECOND, nanos};
 use mcpp::base::telemetry::Progress;
@@ -33,29 +33,16 @@ pub(super) struct BacklogReport {
     is_first: bool,
 }
 
-/// Reports the backlog from a background thread until dropped.
-pub(super) struct BacklogReporter {
-    done: Arc<AtomicBool>,
-    thread: Option<JoinHandle<()>>,
-}
-
 impl BacklogReport {
-    /// Creates the report.
-    pub(super) fn new(plans: &[&Plan], all: Vec<Arc<Progress>>, is_first: bool) -> BacklogReport {
+    /// Reports the backlog until the result is dropped.
+    pub(super) fn start(plans: &[&Plan], all: Vec<Arc<Progress>>, is_first: bool) -> StatusThread {
         let mut sources = plans.iter().flat_map(|plan| &plan.sources);
         let only_containers =
             sources.all(|source| matches!(source.kind, "docker" | "container_files" | "kubernetes"));
         let is_first = is_first && plans.iter().all(|plan| !plan.run.from_now);
-        BacklogReport { all, input_noun: if only_containers { "container" } else { "log" }, is_first }
-    }
-
-    /// Starts the reporting thread.
-    pub(super) fn spawn(self) -> BacklogReporter {
-        let done = Arc::new(AtomicBool::new(false));
-        let stop = done.clone();
-        let watch = move || self.watch(&stop);
-        let thread = std::thread::Builder::new().name("backlog".to_owned()).spawn(watch);
-        BacklogReporter { done, thread: thread.ok() }
+        let input_noun = if only_containers { "container" } else { "log" };
+        let report = BacklogReport { all, input_noun, is_first };
+        StatusThread::spawn("backlog", move |done| report.watch(done))
     }
 
     fn bytes_read(&self) -> u64 {
@@ -110,15 +97,5 @@ impl BacklogReport {
         }
         drop(line);
         print_notice(&format!("backlog read in {}", time_span(nanos(begun.elapsed()))));
-    }
-}
-
-impl Drop for BacklogReporter {
-    fn drop(&mut self) {
-        self.done.store(true, Ordering::Relaxed);
-        if let Some(thread) = self.thread.take() {
-            thread.thread().unpark();
-            drop(thread.join());
-        }
     }
 }

@@ -9,6 +9,7 @@ use std::thread::JoinHandle;
 use tokio::sync::watch;
 
 use crate::cli::signals::RunSignal;
+use crate::cli::status_thread::StatusThread;
 use crate::cli::timeline::TimelineFormat;
 use crate::cli::{CommandError, DONE, fail, print_notice, progress, web};
 use crate::dashboard::web::WebServer;
@@ -29,8 +30,8 @@ use mcpp::pipeline::sources::shared::Source;
 use super::super::run_report::{DlqLocation, report_leftovers, report_losses, report_problems};
 use super::RunArgs;
 use super::api::{self, RunningPipelines};
-use super::backlog::{BacklogReport, BacklogReporter};
-use super::status::RunStatus;
+use super::backlog::BacklogReport;
+use super::status;
 
 /// State needed to start pipelines, kept across reloads.
 pub(super) struct PipelineStarter<'a> {
@@ -75,9 +76,9 @@ pub(super) struct ActivePipelines {
     stores_events: bool,
     /// Number of pipelines that have not reported their end.
     remaining: usize,
-    line: Option<progress::ProgressLine>,
-    backlog_reporter: Option<BacklogReporter>,
-    status: Option<RunStatus>,
+    line: Option<StatusThread>,
+    backlog_reporter: Option<StatusThread>,
+    status: Option<StatusThread>,
     recorders: Vec<Worker>,
     monitors: Vec<Worker>,
     dashboards: Vec<WebServer>,
@@ -117,14 +118,14 @@ impl PipelineStarter<'_> {
         } else {
             let plans = Vec::from_iter(pipelines.iter().map(|one| &one.plan));
             let is_first = !pipelines.iter().any(Pipeline::has_checkpoint);
-            active.backlog_reporter = Some(BacklogReport::new(&plans, counters, is_first).spawn());
+            active.backlog_reporter = Some(BacklogReport::start(&plans, counters, is_first));
             active.recorders = pipelines
                 .iter()
                 .filter_map(|one| TrendRecorder::start(&one.plan, one.home.as_ref()?))
                 .collect();
         }
         let shown = pipelines.iter().map(|one| (one.observed.clone(), self.dlq_location(one)));
-        active.status = RunStatus::start(shown.collect(), self.args.once);
+        active.status = status::start(shown.collect(), self.args.once);
 
         for one in pipelines {
             if let Err(cause) = self.spawn(one, &mut active) {

@@ -10,12 +10,11 @@
 
 use std::collections::HashSet;
 use std::io::IsTerminal;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use crate::cli::printing::draw_status_line;
+use crate::cli::status_thread::StatusThread;
 use mcpp::base::event::nanos;
 use mcpp::base::metrics::self_metrics::ObservedPipeline;
 use mcpp::base::telemetry::BranchSnapshot;
@@ -45,40 +44,18 @@ const HEARTBEAT: Duration = Duration::from_secs(600);
 /// A running pipeline and the location of its dead letters.
 pub(super) type Pipeline = (ObservedPipeline, Option<DlqLocation>);
 
-/// Reports a run's status until dropped.
-pub(super) struct RunStatus {
-    done: Arc<AtomicBool>,
-    thread: Option<JoinHandle<()>>,
-}
-
-impl RunStatus {
-    /// Starts the status thread. On a terminal, `--once` has a progress bar instead.
-    pub(super) fn start(pipelines: Vec<Pipeline>, once: bool) -> Option<RunStatus> {
-        let terminal = std::io::stderr().is_terminal();
-        if terminal && once {
-            return None;
-        }
-        // A program that standard output is piped to may write to the same terminal at any time.
-        let draws = terminal && ConsoleStream::Stdout.reader() != StreamReader::Pipe;
-        let done = Arc::new(AtomicBool::new(false));
-        let stop = done.clone();
-        let thread = std::thread::Builder::new().name("status".to_owned()).spawn(move || match draws {
-            true => draw(&pipelines, &stop),
-            false => log(&pipelines, &stop),
-        });
-        Some(RunStatus { done, thread: thread.ok() })
+/// Starts the status thread. On a terminal, `--once` has a progress bar instead.
+pub(super) fn start(pipelines: Vec<Pipeline>, once: bool) -> Option<StatusThread> {
+    let terminal = std::io::stderr().is_terminal();
+    if terminal && once {
+        return None;
     }
-}
-
-impl Drop for RunStatus {
-    fn drop(&mut self) {
-        self.done.store(true, Ordering::Relaxed);
-        if let Some(thread) = self.thread.take() {
-            thread.thread().unpark();
-            // A panic there has been reported already.
-            drop(thread.join());
-        }
-    }
+    // A program that standard output is piped to may write to the same terminal at any time.
+    let draws = terminal && ConsoleStream::Stdout.reader() != StreamReader::Pipe;
+    Some(StatusThread::spawn("status", move |done| match draws {
+        true => draw(&pipelines, done),
+        false => log(&pipelines, done),
+    }))
 }
 
 /// The events of one sink since the start. `input` is the sum of the others.
