@@ -58,7 +58,7 @@ impl AlertFiles {
         let variables = CheckOptions::default().variables;
         let mut reader =
             AlertsReader { files: &mut files, secrets: &mut secrets, diags: &mut diags, variables };
-        let documents = read(&paths, &mut reader).map_err(|error| fail(&diagnostics::describe(&error)))?;
+        let documents = read(&paths, &mut reader).map_err(|error| fail(diagnostics::describe(&error)))?;
         let config = reader.build(documents, &schema);
         if let Some((_, range)) = config.web.as_ref().and_then(|web| web.history.clone()) {
             let help = Some("`mcpp init web` prints a pipeline with an archive".into());

@@ -138,7 +138,7 @@ impl Analysis<'_> {
         }
 
         let totals = collectors.map(|collector| collector.take());
-        totals.iter().try_for_each(Totals::check).map_err(|error| fail(&error.to_string()))?;
+        totals.iter().try_for_each(Totals::check).map_err(fail)?;
         for folded in totals.iter().map(|totals| totals.folded_errors).filter(|folded| *folded > 0) {
             print_notice(&format!(
                 "too many different errors: {} are folded into one group for each tool, and may be missing from their own; select a part with --since, --until or --where",
@@ -166,7 +166,7 @@ impl Analysis<'_> {
         let input = &self.args.input;
         let mut period = input.period(now)?;
         let baseline = self.args.compare.as_ref().map(|text| Baseline::parse(text, now, input.utc));
-        let earlier = match baseline.transpose().map_err(|message| usage(&format!("--compare: {message}")))? {
+        let earlier = match baseline.transpose().map_err(|message| usage(format!("--compare: {message}")))? {
             None => return self.read(input, [period]).map(|[totals]| (totals, None)),
             Some(Baseline::Files(path)) => {
                 let [mut earlier] = self.read(&input.for_other_file(path), [Period::default()])?;
@@ -211,7 +211,7 @@ pub fn run(args: &AnalyzeArgs) -> CommandResult {
     let is_output = |input: &&String| output.is_some() && Path::new(input).canonicalize().ok() == output;
     if let Some(input) = args.input.inputs.iter().chain(&args.input.file).chain(&args.compare).find(is_output)
     {
-        return Err(usage(&format!("--output would overwrite the input {input}; name another file")));
+        return Err(usage(format!("--output would overwrite the input {input}; name another file")));
     }
     let mut analysis = Analysis {
         args,
@@ -259,7 +259,7 @@ fn write(args: &AnalyzeArgs, report: &Report, title: &str) -> CommandResult {
     let Some(path) = &args.output else {
         return Ok(if colours { print_painted(&text) } else { print_data(&text) });
     };
-    std::fs::write(path, text).map_err(|cause| fail(&format!("cannot write {}: {cause}", path.display())))?;
+    std::fs::write(path, text).map_err(|cause| fail(format!("cannot write {}: {cause}", path.display())))?;
     Ok(DONE)
 }
 

@@ -70,9 +70,9 @@ pub fn run(args: &PerformanceArgs) -> CommandResult {
 async fn analyze(args: &PerformanceArgs) -> CommandResult {
     let (now, settings) = (unix_now(), HealthSettings::default());
     let since =
-        units::parse_time_bound(&args.since, now, false).map_err(|why| usage(&format!("--since: {why}")))?;
+        units::parse_time_bound(&args.since, now, false).map_err(|why| usage(format!("--since: {why}")))?;
     if since >= now {
-        return Err(usage(&format!("--since {} is in the future", args.since)));
+        return Err(usage(format!("--since {} is in the future", args.since)));
     }
     // Without a default data directory there are no trends.
     let data_dir = match existing_data_dir(args.data_dir.as_deref()) {
@@ -82,7 +82,7 @@ async fn analyze(args: &PerformanceArgs) -> CommandResult {
     let (engine, backend) = (args.engine.to_choice()?, args.engine.connect().await?);
     let chosen = deployments::select(&backend, std::slice::from_ref(&args.name)).await?;
     if chosen.is_empty() {
-        return Err(fail(&format!("'{}' is mcpp itself", args.name)));
+        return Err(fail(format!("'{}' is mcpp itself", args.name)));
     }
     let (mut tracker, collector) = (
         HealthTracker::read(&engine, &chosen, settings.limits, None),
@@ -99,7 +99,7 @@ async fn analyze(args: &PerformanceArgs) -> CommandResult {
     let read = async {
         LogRequest::new("analyze-performance", source).reduce(counts.clone()).read()?.outcome().await
     };
-    let outcome = read.await.map_err(|error| fail(&error_chain(&error)))?;
+    let outcome = read.await.map_err(|error| fail(error_chain(&error)))?;
     calls.add_counts(counts.take(), now);
 
     let trends = data_dir.map(|dir| read_trends(&dir, &chosen, start, now)).unwrap_or_default();

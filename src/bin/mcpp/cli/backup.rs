@@ -90,7 +90,7 @@ pub fn run(args: &BackupArgs) -> CommandResult {
 
 /// Reads a backup to its end, and prints what it holds.
 fn verify(path: &Path) -> CommandResult {
-    let archive = Archive::open(path, &|_| Ok(())).map_err(|why| fail(&why))?;
+    let archive = Archive::open(path, &|_| Ok(())).map_err(fail)?;
     let manifest = &archive.manifest;
     let mut lines = vec![format!("{} is intact, and was made at {:.19}Z", path.display(), manifest.created)];
     lines

@@ -74,7 +74,7 @@ impl BenchmarkArgs {
         let objects: Result<Vec<Map<String, Value>>, _> =
             serde_json::Deserializer::from_str(&text).into_iter().collect();
         let objects = objects.map_err(|why| {
-            usage(&format!(r#"--args: {why}; write a JSON object, such as '{{"path": "/data"}}'"#))
+            usage(format!(r#"--args: {why}; write a JSON object, such as '{{"path": "/data"}}'"#))
         })?;
         if !objects.is_empty() && objects.len() != self.tools.len() {
             return Err(usage("give one --args for each --tool, and '{}' for a tool without arguments"));
@@ -144,7 +144,7 @@ pub fn run(args: &BenchmarkArgs) -> CommandResult {
             let hint = container
                 .map(|(_, one)| format!("; see `mcpp status {}`", one.to_arguments()))
                 .unwrap_or_default();
-            return Err(fail(&format!("{lost} of {all} sessions ended early: {address} {error}{hint}")));
+            return Err(fail(format!("{lost} of {all} sessions ended early: {address} {error}{hint}")));
         }
         if measured.results.iter().all(|tool| tool.durations.count() == 0) {
             return Err(fail("no call succeeded"));
@@ -165,7 +165,7 @@ fn choose_calls(server: &FoundServer, named: Vec<ToolCall>) -> Result<Vec<ToolCa
         let Some(tool) = offered.iter().find(|tool| tool.name == call.tool) else {
             let help = suggest::help(&call.tool, offered.iter().map(|tool| tool.name.as_str()));
             let help = help.unwrap_or_else(|| "it offers none".to_owned());
-            return Err(fail(&format!("{name} has no tool '{}'; {help}", call.tool)));
+            return Err(fail(format!("{name} has no tool '{}'; {help}", call.tool)));
         };
         for missing in required_arguments(tool).filter(|key| call.arguments.get(key).is_none()) {
             print_notice(&format!("{} requires the argument '{missing}'; add it to --args", tool.name));
@@ -180,7 +180,7 @@ fn choose_calls(server: &FoundServer, named: Vec<ToolCall>) -> Result<Vec<ToolCa
         return Ok(calls);
     }
     if offered.is_empty() {
-        return Err(fail(&format!("{name} offers no tools")));
+        return Err(fail(format!("{name} offers no tools")));
     }
     // Names come from the server, and must not turn a pasted line into another command.
     let suggestion = |tool: &ToolInfo| {

@@ -24,7 +24,7 @@ pub fn run(args: &BundleArgs) -> CommandResult {
         (None, _) => return Err(fail("HOME is not set; name the bundle's folder")),
     };
 
-    bundle::write(&folder).map_err(|error| fail(&error.to_string()))?;
+    bundle::write(&folder).map_err(fail)?;
     print_notice(&format!("wrote {}; mount it at /mcpp, and run /mcpp/mcpp", folder.display()));
     Ok(DONE)
 }

@@ -64,7 +64,7 @@ pub(super) fn run(
     let (runtime, terminal) = (engine_flags::runtime()?, Arc::new(Terminal::default()));
     let result = tasks::block_on(&runtime, async {
         let client = engine.connect().await?;
-        let host = Host::current(client.address().is_local()).map_err(|why| fail(&why))?;
+        let host = Host::current(client.address().is_local()).map_err(fail)?;
         let (sender, stop) = watch::channel(false);
         signals::stop_at_hangup(sender.clone())?;
         signals::listen(sender, INTERRUPTED)?;
@@ -87,15 +87,15 @@ impl From<DeployError> for CommandError {
             DeployError::Refused(reasons) => {
                 CommandError::new(FAILED, reasons.iter().map(|reason| mask(reason)))
             }
-            DeployError::Failed(why) => fail(&mask(&why)),
-            DeployError::Busy(_) => fail(&mask(&error.to_string())),
+            DeployError::Failed(why) => fail(mask(&why)),
+            DeployError::Busy(_) => fail(mask(&error.to_string())),
             DeployError::Interrupted => {
                 CommandError::new(INTERRUPTED, ["interrupted; unfinished changes are undone"])
             }
             DeployError::NotReady { why, log } => {
                 let lines = log.iter().map(|line| format!("  | {:.MAX_LINE_CHARS$}\n", mask_value(line)));
                 let title = if log.is_empty() { "  its log is empty\n" } else { "  its last log lines:\n" };
-                fail(&mask(&why)).with_hint(title).with_hint(&lines.collect::<String>())
+                fail(mask(&why)).with_hint(title).with_hint(&lines.collect::<String>())
             }
         }
     }

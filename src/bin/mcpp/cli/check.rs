@@ -118,7 +118,7 @@ pub fn run(args: &CheckArgs, rules: &[PathBuf]) -> CommandResult {
         let probed = match &checked.plan {
             Some(plan) if args.connect => match probe::probe(plan) {
                 Ok(probed) => probed,
-                Err(error) => return Err(fail(&error_chain(&error))),
+                Err(error) => return Err(fail(error_chain(&error))),
             },
             _ => Vec::new(),
         };

@@ -43,10 +43,10 @@ pub fn run(args: &CompletionsArgs) -> CommandResult {
 /// Writes the manual pages.
 pub fn man(args: &ManArgs) -> CommandResult {
     if let Err(error) = std::fs::create_dir_all(&args.folder) {
-        return Err(fail(&format!("cannot create {}: {error}", args.folder.display())));
+        return Err(fail(format!("cannot create {}: {error}", args.folder.display())));
     }
     match clap_mangen::generate_to(command().name("mcpp"), &args.folder) {
         Ok(()) => Ok(DONE),
-        Err(error) => Err(fail(&format!("cannot write to {}: {error}", args.folder.display()))),
+        Err(error) => Err(fail(format!("cannot write to {}: {error}", args.folder.display()))),
     }
 }

@@ -152,7 +152,7 @@ pub fn run(args: &DashboardArgs) -> CommandResult {
             Ok(Ending::Quit) => Ok(DONE),
             Ok(Ending::Interrupted) => Ok(INTERRUPTED),
             Ok(Ending::TerminalClosed) => Ok(FAILED),
-            Err(error) => Err(fail(&format!("cannot use the terminal: {error}"))),
+            Err(error) => Err(fail(format!("cannot use the terminal: {error}"))),
         }
     });
     // A pending name lookup must not delay the exit.

@@ -281,7 +281,7 @@ fn parse_pairs(flag: &str, values: &[String]) -> Result<Vec<(String, String)>, C
             value.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned())).or_else(inherited);
         pair.filter(|(name, _)| !name.is_empty() && !name.contains(char::is_whitespace)).ok_or_else(|| {
             let other = if flag == "--env" { ", or the NAME of a variable that is set" } else { "" };
-            usage(&format!("{flag} number {}: write NAME=VALUE{other}", at + 1))
+            usage(format!("{flag} number {}: write NAME=VALUE{other}", at + 1))
         })
     };
     values.iter().enumerate().map(parse).collect()
@@ -292,7 +292,7 @@ impl DeployArgs {
     fn variables(&self) -> Result<Vec<(String, String)>, CommandError> {
         let mut variables = Vec::new();
         for path in &self.env_file {
-            let file = env_file::read(path).map_err(|why| fail(&why))?;
+            let file = env_file::read(path).map_err(fail)?;
             file.notes.iter().for_each(|note| print_notice(note));
             variables.extend(file.variables);
         }
@@ -301,7 +301,6 @@ impl DeployArgs {
     }
 
     fn to_request(&self) -> Result<DeployRequest, CommandError> {
-        let failed = |why: String| fail(&why);
         let values = ConfigValues {
             config: parse_pairs("--config", &self.config)?,
             env: self.variables()?,
@@ -311,17 +310,17 @@ impl DeployArgs {
                 .as_deref()
                 .map(configuration::read_file)
                 .transpose()
-                .map_err(failed)?
+                .map_err(fail)?
                 .unwrap_or_default(),
             ..ConfigValues::default()
         };
         let dirs = TemplateDirs::current();
         let (template_name, template) = match &self.template {
-            Some(name) => (name.clone(), dirs.read(name).map_err(failed)?),
+            Some(name) => (name.clone(), dirs.read(name).map_err(fail)?),
             None => (template_name_of(self.image.as_deref().unwrap_or_default()).to_owned(), None),
         };
         match (&template, &self.image) {
-            (None, None) => return Err(failed(dirs.describe_missing(&template_name))),
+            (None, None) => return Err(fail(dirs.describe_missing(&template_name))),
             (None, Some(_)) if self.template.is_some() => {
                 print_notice(&format!(
                     "there is no template '{template_name}', so it only names the deployment"
@@ -364,7 +363,7 @@ impl DeployArgs {
             container_port: self.port.and_then(|(_, inside)| inside),
             transport: self.transport.clone(),
             path: self.url.clone(),
-            network: network.map_err(|why| failed(format!("MCP_PLATFORM_NETWORK_NAME: {why}")))?,
+            network: network.map_err(|why| fail(format!("MCP_PLATFORM_NETWORK_NAME: {why}")))?,
             limits: Limits { memory: self.memory, nano_cpus: self.cpu },
             may_pull: !self.no_pull,
             must_pull: self.pull,
@@ -397,7 +396,7 @@ impl DeployArgs {
         let is_rolling = strategy.is_some() || instances.is_some();
         let colour = self.name.as_deref().and_then(split_colour);
         if colour.is_some() && (is_rolling || canary.is_some() || ha_config.is_some()) {
-            return Err(usage(&format!(
+            return Err(usage(format!(
                 "{name} is a colour, which is one container; name the group without it"
             )));
         }
@@ -421,7 +420,7 @@ impl DeployArgs {
             }
         };
         Ok(Some(GroupRequest {
-            name: check_name(colour.unwrap_or(name)).map_err(|why| usage(&why))?,
+            name: check_name(colour.unwrap_or(name)).map_err(usage)?,
             strategy,
             balancer_image: balancer_image(),
             is_exclusive: self.group.strategy.as_ref().map(|strategy| strategy == "recreate"),
@@ -433,7 +432,7 @@ impl DeployArgs {
 }
 
 fn read_ha_config(path: &Path) -> Result<HaConfig, CommandError> {
-    let file = read_file(path).map_err(|error| fail(&diagnostics::describe(&error)))?;
+    let file = read_file(path).map_err(|error| fail(diagnostics::describe(&error)))?;
     let (config, report) = ha_config::parse(&file.name, &file.text, scale_query::check);
     diagnostics::print_report(&report);
     config.ok_or(CommandError::reported(BAD_FILE))
@@ -459,7 +458,7 @@ pub fn run(args: &DeployArgs) -> CommandResult {
             }
             RenderFlag::Compose => RenderTarget::Compose,
         };
-        let host = Host::current(false).map_err(|why| fail(&why))?;
+        let host = Host::current(false).map_err(fail)?;
         let Rendered { text, notes } = render(target, &request, group.as_ref(), &host, args.rollout.drain)?;
         notes.iter().for_each(|note| print_notice(&mask(note)));
         return Ok(print_data(&text));
@@ -500,7 +499,7 @@ fn scale(args: &DeployArgs) -> CommandResult {
     let engine = EngineFlags { host: args.host.clone(), backend: args.backend };
     changes::run(&engine, Intent::Change, args.rollout.dry_run, async |deployer| {
         let (Some(group), lock) = args.rollout.open(deployer, name).await? else {
-            return Err(fail(&format!("there is no group {name}; add its template or --image to create it")));
+            return Err(fail(format!("there is no group {name}; add its template or --image to create it")));
         };
         let rollout = deployer.plan_scaling(&group, instances).await?;
         args.rollout.finish(deployer, &engine.to_choice()?, (rollout, lock), args.group.force).await

@@ -37,7 +37,7 @@ pub(super) async fn select(
     backend: &SharedBackend,
     targets: &[String],
 ) -> Result<Vec<Deployment>, CommandError> {
-    let all = backend.list().await.map_err(|error| fail(&error.to_string()))?;
+    let all = backend.list().await.map_err(fail)?;
     let choice = resolve(&SelectionFlags::default().to_selection(targets), &all)?;
     Ok(filter_selected(all, &choice))
 }
@@ -48,7 +48,7 @@ pub(super) async fn select_by(
     backend: &SharedBackend,
     selection: &Selection,
 ) -> Result<(ResolvedSelection, Vec<Deployment>), CommandError> {
-    let all = backend.list().await.map_err(|error| fail(&error.to_string()))?;
+    let all = backend.list().await.map_err(fail)?;
     let choice = resolve(selection, &all)?;
     hints::explain_selection(selection, &all);
     let chosen = filter_selected(all, &choice);
@@ -72,5 +72,5 @@ pub(super) fn prober(
     backend: &SharedBackend,
     timeout: Option<Duration>,
 ) -> Result<Option<Prober>, CommandError> {
-    timeout.map(|timeout| Prober::new(backend, timeout)).transpose().map_err(|error| fail(&error.to_string()))
+    timeout.map(|timeout| Prober::new(backend, timeout)).transpose().map_err(fail)
 }

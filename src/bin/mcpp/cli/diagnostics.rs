@@ -42,7 +42,7 @@ impl From<LogReadError> for CommandError {
                 CommandError::reported(USAGE)
             }
             LogReadError::Panicked => CommandError::reported(FAILED),
-            other => fail(&error_chain(&other)),
+            other => fail(error_chain(&other)),
         }
     }
 }

@@ -259,15 +259,12 @@ fn replay(args: &DlqReplayArgs) -> CommandResult {
             continue;
         };
         if found.is_some() {
-            return Err(fail(&format!(
-                "two pipelines have a sink `{}`: name one with --pipeline",
-                args.sink
-            )));
+            return Err(fail(format!("two pipelines have a sink `{}`: name one with --pipeline", args.sink)));
         }
         found = Some((plan, at));
     }
     let Some((plan, at)) = found else {
-        return Err(fail(&format!("no pipeline has a sink `{}`", args.sink)));
+        return Err(fail(format!("no pipeline has a sink `{}`", args.sink)));
     };
     let cancelled = Arc::new(AtomicBool::new(false));
     cancel_on_signal(&cancelled)?;
@@ -280,7 +277,7 @@ fn replay(args: &DlqReplayArgs) -> CommandResult {
         };
         replay.resend_file(&file, on_unsendable).map_err(|error| match error {
             ReplayError::File(cause) => report_io_error(&file)(cause),
-            ReplayError::Sink(cause) => fail(&error_chain(&cause)),
+            ReplayError::Sink(cause) => fail(error_chain(&cause)),
         })?;
     }
 
@@ -298,7 +295,7 @@ fn purge(args: &DlqPurgeArgs) -> CommandResult {
         None => None,
         Some(text) => {
             let Ok(age) = text.parse::<Interval>() else {
-                return Err(usage(&format!("--older-than {text}: expected a duration such as 12h or 30d")));
+                return Err(usage(format!("--older-than {text}: expected a duration such as 12h or 30d")));
             };
             let age = chrono::Duration::from_std(age.0).unwrap_or(chrono::Duration::MAX);
             Some(chrono::Utc::now() - age)
@@ -316,7 +313,7 @@ fn purge(args: &DlqPurgeArgs) -> CommandResult {
     folders.retain(|dir| files::files(&dir.path, &args.sink).is_ok_and(|files| !files.is_empty()));
     if folders.len() > 1 {
         let names: Vec<String> = folders.iter().map(|dir| dir.name(&args.sink)).collect();
-        return Err(fail(&format!(
+        return Err(fail(format!(
             "found dead letters for {}; select a pipeline with --pipeline",
             names.join(" and ")
         )));

@@ -300,7 +300,7 @@ async fn diagnose_deployments(
             (*start, *evidence) = (since, found.get(one.row_id().as_str()).copied().unwrap_or_default());
         }
     }
-    let containers = backend.list().await.map_err(|error| fail(&error.to_string()))?;
+    let containers = backend.list().await.map_err(fail)?;
     let installation = installation_for(&engine.choice, backend);
     let prober = deployments::prober(backend, Some(ProbeSettings::default().timeout))?;
     let report = async |(one, since, mut evidence): (Deployment, Nanos, Evidence)| {

@@ -56,7 +56,7 @@ impl EngineFlags {
     /// Connects to the container engine.
     pub async fn connect(&self) -> Result<Client, CommandError> {
         let choice = self.to_choice()?;
-        discovery::find(&choice, &Environment::current()).await.map_err(|error| fail(&error.to_string()))
+        discovery::find(&choice, &Environment::current()).await.map_err(fail)
     }
 }
 
@@ -80,7 +80,7 @@ impl BackendFlags {
 
     /// Connects to the container engine or the cluster.
     pub async fn connect(&self) -> Result<SharedBackend, CommandError> {
-        backend::connect(&self.to_choice()?).await.map_err(|error| fail(&error.to_string()))
+        backend::connect(&self.to_choice()?).await.map_err(fail)
     }
 }
 
@@ -191,5 +191,5 @@ pub(super) fn block_on(command: impl Future<Output = CommandResult>) -> CommandR
 /// Builds a runtime for container engine requests.
 pub(super) fn runtime() -> Result<Runtime, CommandError> {
     let built = mcpp::base::net::local_runtime();
-    built.map_err(|cause| fail(&format!("cannot start: {cause}")))
+    built.map_err(|cause| fail(format!("cannot start: {cause}")))
 }

@@ -18,12 +18,12 @@ pub struct CommandError {
 }
 
 /// An error with the exit code [`FAILED`].
-pub(super) fn fail(message: &str) -> CommandError {
+pub(super) fn fail(message: impl Display) -> CommandError {
     CommandError::new(FAILED, [message])
 }
 
 /// An invalid command line.
-pub(super) fn usage(message: &str) -> CommandError {
+pub(super) fn usage(message: impl Display) -> CommandError {
     CommandError::new(USAGE, [message])
 }
 

@@ -37,7 +37,7 @@ pub fn run(args: &HealthcheckArgs) -> CommandResult {
     let mut address = args
         .api
         .resolve()
-        .map_err(|error| fail(&format!("{error}; give --api the value of `api: listen:`")))?;
+        .map_err(|error| fail(format!("{error}; give --api the value of `api: listen:`")))?;
     if address.ip().is_unspecified() {
         // A listener on all addresses may have only IPv4.
         address.set_ip(Ipv4Addr::LOCALHOST.into());
@@ -52,9 +52,9 @@ pub fn run(args: &HealthcheckArgs) -> CommandResult {
     });
     match result {
         Ok((status, _)) if status.is_success() => Ok(DONE),
-        Ok((status, body)) => Err(fail(&format!("{url} returned {status}: {}", body.trim()))),
+        Ok((status, body)) => Err(fail(format!("{url} returned {status}: {}", body.trim()))),
         Err(error) => {
-            Err(fail(&format!("{url}: {}; start `mcpp run` with --api at this address", error_chain(&error))))
+            Err(fail(format!("{url}: {}; start `mcpp run` with --api at this address", error_chain(&error))))
         }
     }
 }

@@ -32,7 +32,7 @@ pub struct ImportArgs {
 
 /// Translates the file and returns the exit code: 78 if it cannot be translated.
 pub fn run(args: &ImportArgs) -> CommandResult {
-    let document = read_file(&args.file).map_err(|error| fail(&describe(&error)))?;
+    let document = read_file(&args.file).map_err(|error| fail(describe(&error)))?;
     let (pipeline, report) = document.import(CheckOptions::default().variables);
     print_report(&report);
     let Some(pipeline) = pipeline else { return Ok(BAD_FILE) };
@@ -40,7 +40,7 @@ pub fn run(args: &ImportArgs) -> CommandResult {
     let Some(path) = &args.output else { return Ok(super::print_data(&text)) };
     match write_new(path, &text) {
         Ok(()) => Ok(DONE),
-        Err(cause) => Err(fail(&format!("cannot create {}: {cause}; choose another path", path.display()))),
+        Err(cause) => Err(fail(format!("cannot create {}: {cause}; choose another path", path.display()))),
     }
 }
 

@@ -73,7 +73,7 @@ pub fn run(args: &InitArgs) -> CommandResult {
         let help = suggest::help(name, all.clone().filter(|known| known.contains(name)))
             .or_else(|| suggest::help(name, all))
             .unwrap_or_default();
-        return Err(usage(&format!("unknown pipeline `{name}`; {help}")));
+        return Err(usage(format!("unknown pipeline `{name}`; {help}")));
     };
     Ok(print(&text.replace(&format!("pipelines/{name}.yaml"), "mcpp.yaml")))
 }

@@ -177,7 +177,7 @@ impl InputFlags {
     /// The period of `--since` and `--until`. Says so if one of them is ambiguous, or not read in the zone of `--zone`.
     pub(super) fn period(&self, now: Nanos) -> Result<Period, CommandError> {
         let period = Period::parse(self.since.as_deref(), self.until.as_deref(), now, self.utc);
-        let period = period.map_err(|message| usage(&message))?;
+        let period = period.map_err(usage)?;
 
         let own = if self.utc { DefaultZone::Fixed(0) } else { DefaultZone::local() };
         for (flag, text, time) in
@@ -355,7 +355,7 @@ fn find_desktop_logs() -> Result<DesktopLogs, CommandError> {
     let logs = UserFolders::current().logs();
     if logs.patterns.is_empty() {
         let clients = DesktopClient::NAMES;
-        return Err(fail(&format!("no logs of {clients} in this user's folders; name the files instead")));
+        return Err(fail(format!("no logs of {clients} in this user's folders; name the files instead")));
     }
     Ok(logs)
 }
@@ -393,7 +393,7 @@ impl InputReader {
         let result =
             read.run(ReadOptions { explains_input: true, progress, ..ReadOptions::default() }, &self.stop);
         drop(bar);
-        let outcome = result.map_err(|error| fail(&error_chain(&error)))?;
+        let outcome = result.map_err(|error| fail(error_chain(&error)))?;
 
         let account = outcome.to_final_account(self.ending());
         if account.ending == Ending::Finished {

@@ -91,7 +91,7 @@ impl TargetFlags {
         if targets == ["all"] {
             (selection.all, selection.targets) = (true, Vec::new());
         }
-        let all = client.containers(false).await.map_err(|error| fail(&error.to_string()))?;
+        let all = client.containers(false).await.map_err(fail)?;
         if self.selection.all {
             deployments::hints::explain_selection(&selection, &all);
         }
@@ -107,7 +107,7 @@ impl TargetFlags {
         }
         let names = names.join(", ");
         if interrupts && chosen.are_several() && !self.force && !confirm(&format!("{verb} {names}?")) {
-            return Err(fail(&format!("nothing was stopped; add --force to {verb} {names}")));
+            return Err(fail(format!("nothing was stopped; add --force to {verb} {names}")));
         }
         Ok(None)
     }

@@ -301,7 +301,7 @@ impl LogsArgs {
             return Ok(());
         };
         if !self.input.engine.kind.is_cluster() {
-            return Err(usage(&format!(
+            return Err(usage(format!(
                 "--context: '{name}' is no number; for a cluster of that name, add --backend kubernetes"
             )));
         }
@@ -358,7 +358,7 @@ impl LogsArgs {
     fn period(&self, env: LogsEnvironment) -> Result<Period, CommandError> {
         let period = self.input.period(env.now)?;
         match period.until.zip(self.input.until.as_ref()) {
-            Some((end, until)) if self.follow && end <= env.now => Err(usage(&format!(
+            Some((end, until)) if self.follow && end <= env.now => Err(usage(format!(
                 "--until {until} is in the past ({}): there is nothing to follow; remove --follow",
                 time::to_rfc3339(end)
             ))),
@@ -618,11 +618,11 @@ pub fn run(args: &LogsArgs) -> CommandResult {
 
     // Report usage errors before contacting a container engine.
     for (flag, value) in [("--reorder", &args.reorder), ("--retry-for", &args.retry_for)] {
-        Interval::parse(value).map_err(|message| usage(&format!("{flag}: {message}")))?;
+        Interval::parse(value).map_err(|message| usage(format!("{flag}: {message}")))?;
     }
     args.input.engine.check()?;
     let period = args.period(env)?;
-    args.to_request(Inputs::default(), period, env).map_err(|message| usage(&message))?;
+    args.to_request(Inputs::default(), period, env).map_err(usage)?;
 
     let arguments = args.input.arguments(Subject::Deployments);
     let purpose = InputUse {
@@ -642,7 +642,7 @@ fn show(args: &LogsArgs, inputs: Inputs, period: Period, env: LogsEnvironment) -
     let flags = &args.input;
     let host_names = inputs.host_names();
     let waiting = waiting_message(flags.selection.all || flags.inputs.is_empty(), &inputs.targets());
-    let request = args.to_request(inputs.clone(), period, env).map_err(|message| usage(&message))?;
+    let request = args.to_request(inputs.clone(), period, env).map_err(usage)?;
 
     let stop = watch::Sender::new(false);
     let progress = Arc::new(Progress::default());
@@ -680,7 +680,7 @@ fn show(args: &LogsArgs, inputs: Inputs, period: Period, env: LogsEnvironment) -
     let has_deployments = read.reads_deployments();
     let result = read.run(options, &stop);
     drop((line, screen, drain_notice));
-    let outcome = result.map_err(|error| fail(&error_chain(&error)))?;
+    let outcome = result.map_err(|error| fail(error_chain(&error)))?;
 
     if !caught.any() {
         if !flags.quiet && !has_deployments {

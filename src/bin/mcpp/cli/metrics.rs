@@ -133,7 +133,7 @@ fn show_recordings(args: &MetricsArgs, arguments: &Arguments, period: Period) ->
         } else {
             arguments.targets.join(", ")
         };
-        return Err(usage(&format!(
+        return Err(usage(format!(
             "{names} would be read as deployments, whose calls the files may repeat; name only one kind"
         )));
     }
@@ -195,7 +195,7 @@ async fn show(args: &MetricsArgs, period: Period) -> CommandResult {
     let engine = flags.to_choice()?;
     let backend = flags.connect().await.map_err(|error| explain_paths(error, &args.input.inputs))?;
     let pipelines = counting::pipelines(args)?;
-    let mut all = backend.list().await.map_err(|error| fail(&error.to_string()))?;
+    let mut all = backend.list().await.map_err(fail)?;
     all.extend(counted_stand_ins(&pipelines));
     let choice = args.to_selection().resolve(&all).map_err(describe_misses)?;
     let chosen = deployments::filter_selected(all, &choice);

@@ -356,7 +356,7 @@ fn command_without_layout() -> Command {
 /// Resolves the data directory of `mcpp run` for other commands. An explicit directory must exist.
 fn existing_data_dir(named: Option<&Path>) -> Result<PathBuf, CommandError> {
     if let Some(dir) = named.filter(|dir| !dir.is_dir()) {
-        return Err(fail(&format!("--data-dir: no such directory {}", dir.display())));
+        return Err(fail(format!("--data-dir: no such directory {}", dir.display())));
     }
     required_data_dir(named)
 }
@@ -370,6 +370,6 @@ fn required_data_dir(named: Option<&Path>) -> Result<PathBuf, CommandError> {
 /// Runs `work` on a detached thread. Exits with an error if the thread cannot be spawned.
 fn in_background(work: impl FnOnce() + Send + 'static) {
     if let Err(cause) = std::thread::Builder::new().spawn(work) {
-        std::process::exit(fail(&format!("cannot spawn a thread: {cause}")).print().into());
+        std::process::exit(fail(format!("cannot spawn a thread: {cause}")).print().into());
     }
 }

@@ -138,7 +138,7 @@ impl MonitorArgs {
         let homes =
             (!self.dry_run).then(|| engine::claim_pipeline_dirs(dir, std::slice::from_mut(&mut plan)));
         let data_dir =
-            homes.transpose().map_err(|error| fail(&error_chain(&error)))?.and_then(|mut homes| homes.pop());
+            homes.transpose().map_err(|error| fail(error_chain(&error)))?.and_then(|mut homes| homes.pop());
         let _trends = data_dir.as_ref().and_then(|home| TrendRecorder::start(&plan, home));
         let forwarding = Forwarding { data_dir, ..Forwarding::default() };
         let options = EngineOptions::new(Purpose::Forward(forwarding), Extent::Follow);
@@ -147,8 +147,7 @@ impl MonitorArgs {
         progress.clone_from(&options.progress);
         let own =
             MonitorOptions { data_dir: Some(dir), dry_run: self.dry_run, report: self.format.to_reporter() };
-        let mut monitor =
-            monitor::start(&plan, &options.progress, &own).map_err(|error| fail(&error.to_string()))?;
+        let mut monitor = monitor::start(&plan, &options.progress, &own).map_err(fail)?;
         let _web = match web::start_beside(&plan, &options.progress, dir) {
             // A mistake in `web:` must not end the alerts of a running monitor.
             Err(error) if is_reload => {
@@ -179,7 +178,7 @@ impl MonitorArgs {
         }
         match outcome.recv() {
             Ok(Ok(Ok(outcome))) => Ok((report_watcher(&outcome), next)),
-            Ok(Ok(Err(error))) => Err(fail(&error_chain(&error))),
+            Ok(Ok(Err(error))) => Err(fail(error_chain(&error))),
             _ => Err(fail("the pipeline panicked")),
         }
     }

@@ -35,7 +35,7 @@ fn write_stdout(text: &str) -> u8 {
     match io::stdout().lock().write_all(text.as_bytes()) {
         Ok(()) => DONE,
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => DONE,
-        Err(error) => fail(&format!("cannot write to stdout: {error}")).print(),
+        Err(error) => fail(format!("cannot write to stdout: {error}")).print(),
     }
 }
 

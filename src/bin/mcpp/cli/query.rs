@@ -65,7 +65,7 @@ pub fn run(args: &QueryArgs) -> CommandResult {
         Err(QueryError::Write(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
             return Ok(account.exit_code());
         }
-        Err(error) => return Err(fail(&error.to_string())),
+        Err(error) => return Err(fail(error)),
     }
     if outcome.gaps() > 0 {
         print_notice(&format!(

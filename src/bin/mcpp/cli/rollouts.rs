@@ -182,17 +182,17 @@ async fn open_named(
     name: &str,
     flags: &RolloutFlags,
 ) -> Result<(Group, Option<GroupLock>), CommandError> {
-    let all = deployer.client.containers(false).await.map_err(|error| fail(&error.to_string()))?;
+    let all = deployer.client.containers(false).await.map_err(fail)?;
     let is_group = all.iter().any(|one| one.group() == Some(name));
     let of_container = all.iter().find(|one| one.name == name).and_then(Deployment::group);
     let Some(group) = is_group.then_some(name).or(of_container) else {
         let help = suggest::help(name, managed_groups(&all).iter().map(String::as_str));
         let help = help.unwrap_or_else(|| "`mcpp deploy TEMPLATE --strategy rolling` makes one".to_owned());
-        return Err(fail(&format!("there is no group '{name}'; {help}")));
+        return Err(fail(format!("there is no group '{name}'; {help}")));
     };
     match flags.open(deployer, group).await? {
         (Some(group), lock) => Ok((group, lock)),
-        _ => Err(fail(&format!("the balancer of {group} was removed; deploy the group again"))),
+        _ => Err(fail(format!("the balancer of {group} was removed; deploy the group again"))),
     }
 }
 
@@ -215,7 +215,7 @@ pub fn promote(args: &PromoteArgs) -> CommandResult {
             {
                 let name = &group.status.name;
                 let remedy = format!("end it with `mcpp rollback {name}`, or add --force");
-                return Err(fail(&format!("the canary is not promoted: {why}; {remedy}")));
+                return Err(fail(format!("the canary is not promoted: {why}; {remedy}")));
             }
         }
         let on_loss = if args.allow_loss { OnLoss::Accept } else { OnLoss::Refuse };

@@ -63,8 +63,8 @@ pub(super) fn read(named: &[PathBuf]) -> Result<Vec<PipelineText>, CommandError>
     let paths = if named.is_empty() { default_paths() } else { named.to_vec() };
     let read = |path: &PathBuf| {
         read_file(path).map_err(|error| match path.is_dir() {
-            true => fail(&format!("--rules: {error}: is a directory; name a file in it")),
-            false => fail(&format!("--rules: {}", describe(&error))),
+            true => fail(format!("--rules: {error}: is a directory; name a file in it")),
+            false => fail(format!("--rules: {}", describe(&error))),
         })
     };
     paths.iter().map(read).collect()

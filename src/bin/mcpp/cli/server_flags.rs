@@ -117,7 +117,7 @@ impl ServerFlags {
         let chosen = deployments::select(&backend, &[name.to_owned()]).await?;
         if has_several_namespaces(&chosen) {
             let names = BTreeSet::from_iter(chosen.iter().map(Deployment::scoped_name));
-            return Err(fail(&format!(
+            return Err(fail(format!(
                 "'{name}' is in several namespaces; name one of {}",
                 Vec::from_iter(names).join(", ")
             )));
@@ -128,8 +128,8 @@ impl ServerFlags {
             (!one.is_balancer(), one.replica.as_ref().is_some_and(|own| !own.is_ready))
         });
         let first = running.first().copied().or(chosen.first());
-        let mut one = first.ok_or_else(|| fail(&format!("'{name}' is mcpp itself")))?;
-        let prober = Prober::new(&backend, timeout).map_err(|error| fail(&error.to_string()))?;
+        let mut one = first.ok_or_else(|| fail(format!("'{name}' is mcpp itself")))?;
+        let prober = Prober::new(&backend, timeout).map_err(fail)?;
         let mut response = prober.list_tools(one, url).await;
         // If several deployments match, use the first that has a port.
         for other in running.drain(..).skip(1) {

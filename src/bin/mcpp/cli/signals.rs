@@ -125,9 +125,9 @@ pub(super) fn stop_at_hangup(stop: watch::Sender<bool>) -> Result<(), CommandErr
 }
 
 fn cannot_spawn(cause: std::io::Error) -> CommandError {
-    fail(&format!("cannot start a thread for signals: {cause}; {}", mcpp::pipeline::engine::THREADS))
+    fail(format!("cannot start a thread for signals: {cause}; {}", mcpp::pipeline::engine::THREADS))
 }
 
 fn cannot_listen(cause: std::io::Error) -> CommandError {
-    fail(&format!("cannot listen for signals: {cause}"))
+    fail(format!("cannot listen for signals: {cause}"))
 }

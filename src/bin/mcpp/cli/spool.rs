@@ -56,7 +56,7 @@ pub fn run(args: &SpoolArgs) -> CommandResult {
                 all.push(to_json(pipeline, sink, &directory, &found));
                 text += &to_text(pipeline, sink, &directory, &found);
             }
-            Err(error) => code = fail(&error_chain(&error)).print(),
+            Err(error) => code = fail(error_chain(&error)).print(),
         }
     }
     if all.is_empty() && code == DONE {

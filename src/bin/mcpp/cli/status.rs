@@ -260,7 +260,7 @@ async fn show(args: &StatusArgs, key_hint: &str) -> CommandResult {
         match screen.show(&text) {
             Ok(()) => {}
             Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => return Ok(DONE),
-            Err(error) => return Err(fail(&format!("cannot write to stdout: {error}"))),
+            Err(error) => return Err(fail(format!("cannot write to stdout: {error}"))),
         }
     }
 }

@@ -59,7 +59,7 @@ pub fn run(args: &TapArgs) -> CommandResult {
     };
     let request = serde_json::to_string(&request).expect("strings always serialise") + "\n";
     if request.len() > MAX_REQUEST_BYTES {
-        return Err(usage(&format!("STAGE and --where exceed {MAX_REQUEST_BYTES} bytes; shorten them")));
+        return Err(usage(format!("STAGE and --where exceed {MAX_REQUEST_BYTES} bytes; shorten them")));
     }
     let dir = existing_data_dir(args.data_dir.as_deref())?;
     let name = pipeline_name(&args.pipeline, &dir);
@@ -67,12 +67,12 @@ pub fn run(args: &TapArgs) -> CommandResult {
         .and_then(|mut stream| stream.write_all(request.as_bytes()).map(|()| stream))
     {
         Ok(stream) => stream,
-        Err(cause) => return Err(fail(&describe_failure(&name, &dir, &cause))),
+        Err(cause) => return Err(fail(describe_failure(&name, &dir, &cause))),
     };
     match print_events(stream, args.limit.map_or(u64::MAX, NonZeroU64::get)) {
         Ok(ended) => ended,
         Err(cause) if cause.kind() == ErrorKind::BrokenPipe => Ok(DONE),
-        Err(cause) => Err(fail(&format!("cannot show the events of `{name}`: {cause}"))),
+        Err(cause) => Err(fail(format!("cannot show the events of `{name}`: {cause}"))),
     }
 }
 
@@ -149,9 +149,9 @@ fn print_reply(reply: TapReply) -> Option<CommandResult> {
         }
         TapReply::Points(names) => return Some(Ok(print(&(names.join("\n") + "\n")))),
         TapReply::Busy(viewers) => {
-            return Some(Err(fail(&format!("the pipeline already has {viewers} viewers; stop one"))));
+            return Some(Err(fail(format!("the pipeline already has {viewers} viewers; stop one"))));
         }
-        TapReply::Invalid(text) => return Some(Err(usage(&text))),
+        TapReply::Invalid(text) => return Some(Err(usage(text))),
     }
     None
 }

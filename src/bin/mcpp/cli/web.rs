@@ -60,7 +60,7 @@ impl WebFlags {
         config.allow_host.extend_from_slice(&self.allow_host);
         config.insecure |= self.insecure;
         if config.is_exposed() {
-            return Err(usage(&format!(
+            return Err(usage(format!(
                 "on {}, the token and the logs would cross the network unencrypted; use an SSH tunnel to the default \
                  address, set web.tls in a file for --alerts, or add --insecure",
                 config.listen
@@ -94,7 +94,7 @@ pub(super) fn start_beside(
 fn start(config: WebConfig, scope: FleetScope, host: PageHost) -> Result<WebServer, CommandError> {
     let server = WebServer::start(config, scope, host).map_err(|error| match error {
         WebError::Read(error) => error.into(),
-        other => fail(&other.to_string()),
+        other => fail(other),
     })?;
     let sign_in = match &server.generated_token {
         None => String::new(),

@@ -32,14 +32,14 @@ pub(super) fn run(args: &ExportArgs) -> CommandResult {
     let files =
         [(args.dir.join("mcpp.rules.yml"), rules.yaml), (args.dir.join("alertmanager.yml"), receivers.yaml)];
     if let Some((path, _)) = files.iter().find(|(path, _)| path.exists() && !args.force) {
-        return Err(fail(&format!(
+        return Err(fail(format!(
             "{} exists; use --force to overwrite it, or another --dir",
             path.display()
         )));
     }
     for (path, text) in files {
         let written = fs::create_dir_all(&args.dir).and_then(|()| fs::write(&path, text));
-        written.map_err(|cause| fail(&format!("cannot write {}: {cause}", path.display())))?;
+        written.map_err(|cause| fail(format!("cannot write {}: {cause}", path.display())))?;
         print(&format!("{}\n", path.display()));
     }
     rules.notes.iter().chain(&receivers.notes).for_each(|note| print_notice(note));

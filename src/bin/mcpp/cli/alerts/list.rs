@@ -35,15 +35,14 @@ struct ListedAlert<'a> {
 /// Fails if no monitor runs, because an empty list would suggest that all is well.
 pub(super) fn run(args: &AlertListArgs) -> CommandResult {
     let (dir, now) = (existing_data_dir(args.data_dir.as_deref())?, unix_now());
-    let monitors =
-        status::read_all(&dir).into_iter().collect::<Result<Vec<_>, _>>().map_err(|why| fail(&why))?;
+    let monitors = status::read_all(&dir).into_iter().collect::<Result<Vec<_>, _>>().map_err(fail)?;
     if monitors.is_empty() {
-        return Err(fail(&format!(
+        return Err(fail(format!(
             "no monitor has run in {}; start `mcpp monitor`, or use --data-dir",
             dir.display()
         )));
     }
-    let silences = SilenceStore::new(&dir).active(now).map_err(|error| fail(&error.to_string()))?;
+    let silences = SilenceStore::new(&dir).active(now).map_err(fail)?;
     let mut listed = Vec::new();
     for monitor in &monitors {
         let firing = monitor.firing.iter().map(|alert| {

@@ -29,12 +29,12 @@ pub(super) fn run(args: &SendTestArgs) -> CommandResult {
     for name in &args.receivers {
         code = code.max(match config.send_test(name) {
             Some(Ok(())) => print(&format!("{name}: sent\n")),
-            Some(Err(cause)) => fail(&format!("{name}: {cause}")).print(),
+            Some(Err(cause)) => fail(format!("{name}: {cause}")).print(),
             None => {
                 let help = suggest::help(name, config.destination_names());
                 let help =
                     help.as_deref().unwrap_or("name its file with --alerts, --config or --alert-config");
-                fail(&format!("unknown receiver `{name}`; {help}")).print()
+                fail(format!("unknown receiver `{name}`; {help}")).print()
             }
         });
     }

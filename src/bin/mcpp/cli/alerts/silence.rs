@@ -11,7 +11,7 @@ use crate::cli::deployments::DeploymentFormat;
 use crate::cli::timeline::local_time;
 use crate::cli::{CommandResult, existing_data_dir, fail, print, print_notice};
 use crate::watch::alerts::alert::{Alert, one_line};
-use crate::watch::alerts::notify::{NotifyError, Silence, SilenceStore, SilenceTarget};
+use crate::watch::alerts::notify::{Silence, SilenceStore, SilenceTarget};
 use crate::watch::alerts::status;
 use mcpp::base::config::{Interval, suggest};
 use mcpp::base::event::time::to_rfc3339;
@@ -63,7 +63,6 @@ fn parse_duration(text: &str) -> Result<Nanos, String> {
 pub(super) fn run(args: &SilenceArgs) -> CommandResult {
     let (dir, now) = (existing_data_dir(args.data_dir.as_deref())?, unix_now());
     let (store, firing) = (SilenceStore::new(&dir), firing_alerts(&dir));
-    let failed = |error: NotifyError| fail(&error.to_string());
     if let Some(target) = &args.target {
         if !args.remove {
             let silence = Silence {
@@ -71,15 +70,15 @@ pub(super) fn run(args: &SilenceArgs) -> CommandResult {
                 ends_at: now + args.duration,
                 comment: args.comment.clone(),
             };
-            store.add(silence, now).map_err(failed)?;
+            store.add(silence, now).map_err(fail)?;
             warn_if_ineffective(target, firing.as_deref(), &dir);
-        } else if !store.remove(target, now).map_err(failed)? {
-            return Err(fail(&format!(
+        } else if !store.remove(target, now).map_err(fail)? {
+            return Err(fail(format!(
                 "no silence has the target {target}; list them with `mcpp alerts silence`"
             )));
         }
     }
-    let silences = store.active(now).map_err(failed)?;
+    let silences = store.active(now).map_err(fail)?;
     let muted =
         |silence: &Silence| firing.iter().flatten().filter(|alert| silence.mutes(&alert.labels, now)).count();
     Ok(print(&match args.format {

@@ -51,14 +51,14 @@ fn resolve_data_dir(flag: &DataDirFlag) -> Result<PathBuf, CommandError> {
 /// Returns the dead-letter directory of a pipeline file.
 pub(super) fn directory_of(flag: &DataDirFlag, plan: &Plan) -> Result<DlqDirectory, CommandError> {
     let name =
-        engine::state_name(&resolve_data_dir(flag)?, plan).map_err(|error| fail(&error_chain(&error)))?;
+        engine::state_name(&resolve_data_dir(flag)?, plan).map_err(|error| fail(error_chain(&error)))?;
     directory_named(flag, name)
 }
 
 fn directory_named(flag: &DataDirFlag, pipeline: String) -> Result<DlqDirectory, CommandError> {
     let home = resolve_data_dir(flag)?.join(&pipeline);
     if !home.is_dir() {
-        return Err(fail(&format!(
+        return Err(fail(format!(
             "no saved data for pipeline `{pipeline}`; `mcpp dlq list` shows the pipelines with dead letters, and `name:` in a \
              file selects one"
         )));
@@ -91,7 +91,7 @@ pub(super) fn load(files: &[PathBuf]) -> Result<Vec<Plan>, CommandError> {
 }
 
 pub(super) fn report_io_error(path: &Path) -> impl Fn(std::io::Error) -> CommandError {
-    move |error| fail(&format!("{}: {error}", path.display()))
+    move |error| fail(format!("{}: {error}", path.display()))
 }
 
 /// Warns if a sink has no dead letters, since its name may be misspelt.

@@ -11,7 +11,7 @@ use mcpp::mcp::desktop::{ClientConfig, DesktopClient, UserFolders};
 pub(super) fn show(format: DeploymentFormat, installation: &Installation) -> CommandResult {
     let configs = UserFolders::current().configurations();
     if configs.is_empty() {
-        return Err(fail(&format!(
+        return Err(fail(format!(
             "no servers in a configuration of {}; for a project's servers, run this in its directory",
             DesktopClient::NAMES
         )));

@@ -132,8 +132,7 @@ impl<'a> Summary<'a> {
             .filter(|report| report.is_server)
             .map(|report| log_target(&report.deployment.row_id()));
         let servers = Selection { targets: servers.collect(), ..Selection::default() }.to_matcher();
-        let prober = Prober::new(backend, ProbeSettings::default().timeout)
-            .map_err(|error| fail(&error.to_string()))?;
+        let prober = Prober::new(backend, ProbeSettings::default().timeout).map_err(fail)?;
         let prober = prober.with_mode(ProbeMode::Sessionless).limited_to(Some(servers));
 
         let mut tracker = HealthTracker::read(&engine.choice, &chosen, Thresholds::default(), None);
@@ -246,7 +245,7 @@ impl<'a> Summary<'a> {
         for (project, fix) in self.fixes {
             code = code.max(match fix.and_then(|fix| write_fix(&project, &fix, &self.installation)) {
                 Ok(text) => print(&text),
-                Err(error) => fail(&error.to_string()).print(),
+                Err(error) => fail(error).print(),
             });
         }
         Ok(code)

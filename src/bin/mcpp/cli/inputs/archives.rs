@@ -17,8 +17,8 @@ pub(super) fn fetch(urls: &[String], need: ObjectNeed<'_>, is_quiet: bool) -> Re
         bar.set_length(total);
         bar.set_position(done);
     };
-    let runtime = mcpp::base::net::local_runtime()
-        .map_err(|cause| fail(&format!("cannot start a runtime: {cause}")))?;
+    let runtime =
+        mcpp::base::net::local_runtime().map_err(|cause| fail(format!("cannot start a runtime: {cause}")))?;
     let fetched = tasks::block_on(&runtime, async {
         tokio::select! {
             fetched = download(urls, need, show) => Some(fetched),
@@ -28,7 +28,7 @@ pub(super) fn fetch(urls: &[String], need: ObjectNeed<'_>, is_quiet: bool) -> Re
     // Dropping the runtime would wait for a hanging name lookup.
     runtime.shutdown_background();
     let fetched = fetched.filter(|_| !caught.any()).ok_or(CommandError::reported(INTERRUPTED))?;
-    let files = fetched.map_err(|error| fail(&error.to_string()))?;
+    let files = fetched.map_err(fail)?;
     if files.objects == 0 {
         print_notice(&format!("no object of {} is in the period", urls.join(" or ")));
     }

@@ -55,7 +55,7 @@ pub(super) fn resolve(
 
         if let Some(why) = explain_missing_logs(&chosen, flags.engine.kind.container.as_deref()) {
             if purpose.needs_records && !follows {
-                return Err(fail(&why));
+                return Err(fail(why));
             }
             print_notice(&why);
         }

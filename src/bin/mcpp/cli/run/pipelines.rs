@@ -134,7 +134,7 @@ impl PipelineStarter<'_> {
                 for (_, thread) in active.threads {
                     let _: std::thread::Result<_> = thread.join();
                 }
-                return Err(fail(&format!("cannot spawn a thread for a pipeline: {cause}")));
+                return Err(fail(format!("cannot spawn a thread for a pipeline: {cause}")));
             }
         }
         Ok(active)
@@ -153,7 +153,7 @@ impl PipelineStarter<'_> {
     fn claim_state(&mut self, mut plans: Vec<Plan>) -> Result<Vec<Pipeline>, CommandError> {
         let homes = match self.state_dir() {
             Some(dir) => {
-                engine::claim_pipeline_dirs(dir, &mut plans).map_err(|error| fail(&error_chain(&error)))?
+                engine::claim_pipeline_dirs(dir, &mut plans).map_err(|error| fail(error_chain(&error)))?
             }
             None => Vec::new(),
         };
@@ -193,7 +193,7 @@ impl PipelineStarter<'_> {
             }
             match api::serve(listen, self.running.clone()) {
                 Ok(address) => tracing::info!("listening on http://{address}/metrics"),
-                Err(cause) => return Err(fail(&format!("api: cannot listen on {listen}: {cause}"))),
+                Err(cause) => return Err(fail(format!("api: cannot listen on {listen}: {cause}"))),
             }
             self.served.push(listen);
         }
@@ -212,10 +212,7 @@ impl PipelineStarter<'_> {
             report: TimelineFormat::Log.to_reporter(),
         };
         let started = pipelines.iter().map(|one| monitor::start(&one.plan, &one.observed.progress, &options));
-        started
-            .filter_map(Result::transpose)
-            .collect::<Result<_, _>>()
-            .map_err(|error| fail(&error.to_string()))
+        started.filter_map(Result::transpose).collect::<Result<_, _>>().map_err(fail)
     }
 
     /// Runs a pipeline on its own thread.

@@ -16,7 +16,7 @@ use mcpp::mcp::calls::tool_lists::{
 /// Reads the tools of a saved file, or of the output of `--format json`.
 pub(super) fn load(path: &Path) -> Result<Vec<Value>, CommandError> {
     let failed =
-        |cause: String| fail(&format!("cannot read {}: {cause}; write it with --save", path.display()));
+        |cause: String| fail(format!("cannot read {}: {cause}; write it with --save", path.display()));
     let text = std::fs::read(path).map_err(|cause| failed(cause.to_string()))?;
     let mut saved: Value =
         serde_json::from_slice(without_mark(&text)).map_err(|cause| failed(cause.to_string()))?;
@@ -37,7 +37,7 @@ pub(super) fn save(path: &Path, tools: &[Value]) -> Result<(), CommandError> {
     let mut tools = Vec::from_iter(tools.iter().map(canonical));
     tools.shared_sort_by(|a, b| a["name"].as_str().cmp(&b["name"].as_str()));
     std::fs::write(path, to_json(&object! { tools: tools }))
-        .map_err(|cause| fail(&format!("cannot write {}: {cause}", path.display())))
+        .map_err(|cause| fail(format!("cannot write {}: {cause}", path.display())))
 }
 
 /// A change, with the name and both values of each member that differs.

@@ -25,5 +25,4 @@ pub use notifier::{Notifier, ReceiverFailure};
 pub use settings::NotifySettings;
 pub use silence::{Silence, SilenceStore, SilenceTarget};
 pub use simulation::Simulation;
-pub use state_file::NotifyError;
 pub use status::read_receiver_status;
