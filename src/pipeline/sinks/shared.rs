@@ -453,7 +453,7 @@ pub trait Sink: Send + Sync {
 /// A sink that reduces the events of one run to a total, which is not checkpointed.
 pub trait SummarySink: DynReducer {
     /// Validates the sink against the schema of its input.
-    fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags);
+    fn check(&self, _input: &Schema, _settings: &Settings<'_>, _diags: &mut Diags) {}
 
     /// Which events the sink needs.
     fn wants(&self) -> EventInterest {
@@ -466,5 +466,7 @@ pub trait SummarySink: DynReducer {
     }
 
     /// Prints the merged deltas of all lanes, at the end of the input or at shutdown.
-    fn finish(&self, total: &AnyAggregate) -> Result<(), SendError>;
+    fn finish(&self, _total: &AnyAggregate) -> Result<(), SendError> {
+        Ok(())
+    }
 }

@@ -9,10 +9,9 @@ use tokio::sync::watch;
 
 use super::batch_facts::BatchFacts;
 use super::totals::Totals;
-use mcpp::base::config::{Diags, Settings};
-use mcpp::base::event::reducer::{AnyAggregate, Reducer};
-use mcpp::base::event::{Batch, Schema};
-use mcpp::pipeline::sinks::shared::{SendError, SummarySink};
+use mcpp::base::event::Batch;
+use mcpp::base::event::reducer::Reducer;
+use mcpp::pipeline::sinks::shared::SummarySink;
 
 /// The name of a batch's log, which is the server of records without one. A file's is relative to the working directory.
 pub fn log_name(batch: &Batch) -> &str {
@@ -67,10 +66,4 @@ impl Reducer for Collector {
     }
 }
 
-impl SummarySink for Collector {
-    fn check(&self, _: &Schema, _: &Settings<'_>, _: &mut Diags) {}
-
-    fn finish(&self, _: &AnyAggregate) -> Result<(), SendError> {
-        Ok(())
-    }
-}
+impl SummarySink for Collector {}

@@ -22,16 +22,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use serde_json::json;
 use tokio::sync::watch;
 
+use mcpp::base::config::Diags;
 use mcpp::base::config::expand::Secrets;
 use mcpp::base::config::report::Report;
 use mcpp::base::config::source_files::SourceFiles;
-use mcpp::base::config::{Diags, Settings};
-use mcpp::base::event::reducer::{AnyAggregate, Reducer};
+use mcpp::base::event::reducer::Reducer;
 use mcpp::base::event::time_resolution::DefaultZone;
-use mcpp::base::event::{Batch, Field, FieldDemand, RowFlags, Schema};
+use mcpp::base::event::{Batch, Field, FieldDemand, RowFlags};
 use mcpp::base::wording::grouped;
 use mcpp::pipeline::expr::{Expr, ValueExpr};
-use mcpp::pipeline::sinks::shared::{SendError, SummarySink};
+use mcpp::pipeline::sinks::shared::SummarySink;
 use mcpp::pipeline::skipping::{Dependence, SearchTerms};
 use mcpp::pipeline::stages::filter::Filter;
 use mcpp::pipeline::stages::unnest;
@@ -405,14 +405,8 @@ impl Reducer for QueryRun {
 }
 
 impl SummarySink for QueryRun {
-    fn check(&self, _input: &Schema, _settings: &Settings<'_>, _diags: &mut Diags) {}
-
     fn demand(&self) -> FieldDemand {
         if self.0.local_stages.is_empty() { self.first().collector.demand() } else { FieldDemand::all() }
-    }
-
-    fn finish(&self, _total: &AnyAggregate) -> Result<(), SendError> {
-        Ok(())
     }
 }
 

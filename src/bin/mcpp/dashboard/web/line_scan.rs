@@ -10,13 +10,12 @@ use super::line::{UNTIMED, line_id};
 use super::params::{Cursor, TimeRange};
 use super::problem::Problem;
 use super::read_queue::Stop;
-use mcpp::base::config::{Diags, Settings};
-use mcpp::base::event::reducer::{AnyAggregate, Reducer};
-use mcpp::base::event::{Batch, EventId, NO_TIME, Nanos, Row, RowFlags, SECOND, Schema, Wrapping};
+use mcpp::base::event::reducer::Reducer;
+use mcpp::base::event::{Batch, EventId, NO_TIME, Nanos, Row, RowFlags, SECOND, Wrapping};
 use mcpp::base::lexer::export_line::parse_id;
 use mcpp::base::wording::count;
 use mcpp::pipeline::sinks::file::parse_sequence;
-use mcpp::pipeline::sinks::shared::{SendError, SummarySink};
+use mcpp::pipeline::sinks::shared::SummarySink;
 use mcpp::pipeline::skipping::Dependence;
 
 /// Reading starts this much earlier, so that a window does not begin inside a traceback.
@@ -182,10 +181,4 @@ impl<C: LineCollector> Reducer for ScanSink<C> {
     fn merge(&self, (): &mut (), (): &mut ()) {}
 }
 
-impl<C: LineCollector> SummarySink for ScanSink<C> {
-    fn check(&self, _: &Schema, _: &Settings<'_>, _: &mut Diags) {}
-
-    fn finish(&self, _: &AnyAggregate) -> Result<(), SendError> {
-        Ok(())
-    }
-}
+impl<C: LineCollector> SummarySink for ScanSink<C> {}

@@ -7,12 +7,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use super::archive::MAX_CLOCK_LEAD;
 use super::protocol::OpenFiles;
 use crate::analyze::report::Timestamp;
-use mcpp::base::config::{Diags, Settings};
-use mcpp::base::event::reducer::{AnyAggregate, Reducer};
-use mcpp::base::event::{Batch, NO_TIME, Nanos, RowFlags, Schema, unix_now};
+use mcpp::base::event::reducer::Reducer;
+use mcpp::base::event::{Batch, NO_TIME, Nanos, RowFlags, unix_now};
 use mcpp::base::telemetry::TimeExtent;
 use mcpp::pipeline::engine::Extent;
-use mcpp::pipeline::sinks::shared::{SendError, SummarySink};
+use mcpp::pipeline::sinks::shared::SummarySink;
 use mcpp::pipeline::skipping::{Dependence, SearchTerms};
 use mcpp::read::inputs::Inputs;
 use mcpp::read::{LogRequest, Period, ReadOutcome};
@@ -62,13 +61,7 @@ impl Reducer for Survey {
     fn merge(&self, (): &mut (), (): &mut ()) {}
 }
 
-impl SummarySink for Survey {
-    fn check(&self, _: &Schema, _: &Settings<'_>, _: &mut Diags) {}
-
-    fn finish(&self, _: &AnyAggregate) -> Result<(), SendError> {
-        Ok(())
-    }
-}
+impl SummarySink for Survey {}
 
 /// Recorded logs that the page shows instead of running servers.
 pub(crate) struct Recording {

@@ -4,9 +4,8 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::watch::doctor::{EvidenceByContainer, EvidenceScanner, Installation, MountedKind};
-use mcpp::base::config::{Diags, Settings};
+use mcpp::base::event::Batch;
 use mcpp::base::event::reducer::{AnyAggregate, OWN_STATE, Reducer};
-use mcpp::base::event::{Batch, Schema};
 use mcpp::containers::address::Address;
 use mcpp::containers::deployment::proxied_by;
 use mcpp::containers::discovery::EngineChoice;
@@ -44,8 +43,6 @@ impl Reducer for EvidenceSink {
 }
 
 impl SummarySink for EvidenceSink {
-    fn check(&self, _: &Schema, _: &Settings<'_>, _: &mut Diags) {}
-
     fn finish(&self, total: &AnyAggregate) -> Result<(), SendError> {
         let total: &EvidenceByContainer = total.downcast_ref().expect(OWN_STATE);
         self.found.lock().unwrap_or_else(PoisonError::into_inner).clone_from(total);

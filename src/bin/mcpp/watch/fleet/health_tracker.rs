@@ -15,9 +15,8 @@ use serde_json::{Value, json};
 
 use super::monitors;
 use crate::watch::health::{DeploymentHealth, EnginePoll, Facts, HealthSettings, HealthState, Thresholds};
-use mcpp::base::config::{Diags, Settings};
-use mcpp::base::event::reducer::{AnyAggregate, Reducer};
-use mcpp::base::event::{Batch, HOUR, Nanos, SECOND, Schema, nanos, unix_now};
+use mcpp::base::event::reducer::Reducer;
+use mcpp::base::event::{Batch, HOUR, Nanos, SECOND, nanos, unix_now};
 use mcpp::base::sorting::SharedSort as _;
 use mcpp::containers::Deployment;
 use mcpp::containers::deployment::{ContainerState, log_target};
@@ -29,7 +28,7 @@ use mcpp::mcp::calls::counts::{ERROR_LINE_RETENTION, LogState};
 use mcpp::mcp::calls::deployments::WindowRetention;
 use mcpp::mcp::calls::log_counts::LogCounts;
 use mcpp::pipeline::checkpoint::locations;
-use mcpp::pipeline::sinks::shared::{EventInterest, SendError, SummarySink};
+use mcpp::pipeline::sinks::shared::{EventInterest, SummarySink};
 use mcpp::read::{LogReader, LogRequest, backend_source};
 
 /// How long a command waits for the logs to be read.
@@ -101,14 +100,8 @@ impl Reducer for SharedCounts {
 }
 
 impl SummarySink for SharedCounts {
-    fn check(&self, _: &Schema, _: &Settings<'_>, _: &mut Diags) {}
-
     fn wants(&self) -> EventInterest {
         self.interest
-    }
-
-    fn finish(&self, _: &AnyAggregate) -> Result<(), SendError> {
-        Ok(())
     }
 }
 

@@ -3,13 +3,12 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::watch::fleet::health_tracker::SharedCounts;
-use mcpp::base::config::{Diags, Settings};
-use mcpp::base::event::reducer::{AnyAggregate, Reducer};
-use mcpp::base::event::{Batch, Event, Field, Level, NO_TIME, Nanos, Schema, Value};
+use mcpp::base::event::reducer::Reducer;
+use mcpp::base::event::{Batch, Event, Field, Level, NO_TIME, Nanos, Value};
 use mcpp::base::text::human::{Human, clean};
 use mcpp::mcp::calls::log_counts::LogCounts;
 use mcpp::pipeline::engine::tap::BatchObserver;
-use mcpp::pipeline::sinks::shared::{SendError, SummarySink};
+use mcpp::pipeline::sinks::shared::SummarySink;
 use mcpp::read::{LogReadError, LogReader, LogRequest};
 
 /// Longer lines are truncated.
@@ -143,10 +142,4 @@ impl<S: LogStore> Reducer for StoreSink<S> {
     }
 }
 
-impl<S: LogStore> SummarySink for StoreSink<S> {
-    fn check(&self, _: &Schema, _: &Settings<'_>, _: &mut Diags) {}
-
-    fn finish(&self, _: &AnyAggregate) -> Result<(), SendError> {
-        Ok(())
-    }
-}
+impl<S: LogStore> SummarySink for StoreSink<S> {}
