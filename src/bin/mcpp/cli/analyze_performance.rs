@@ -6,7 +6,7 @@ use clap::Args;
 use serde_json::json;
 
 use super::deployments::{self, DeploymentFormat, humanize};
-use super::engine_flags::{self, BackendFlags};
+use super::engine_flags::BackendFlags;
 use super::terminal::terminal_width;
 use super::{CommandResult, existing_data_dir, fail, print, usage};
 use crate::analyze::performance::{Observations, PerformanceReport};
@@ -63,11 +63,7 @@ pub struct PerformanceArgs {
 }
 
 /// Collects the facts, and prints the analysis.
-pub fn run(args: &PerformanceArgs) -> CommandResult {
-    engine_flags::block_on(analyze(args))
-}
-
-async fn analyze(args: &PerformanceArgs) -> CommandResult {
+pub async fn run(args: &PerformanceArgs) -> CommandResult {
     let (now, settings) = (unix_now(), HealthSettings::default());
     let since =
         units::parse_time_bound(&args.since, now, false).map_err(|why| usage(format!("--since: {why}")))?;
@@ -95,7 +91,7 @@ async fn analyze(args: &PerformanceArgs) -> CommandResult {
     let step = ((now - start) / WINDOWS / SECOND).max(1) * SECOND;
     let targets = Vec::from_iter(chosen.iter().map(|one| log_target(&one.id)));
     let source = backend_source(&engine, Some(since), json!({ "targets": targets }));
-    let (counts, mut calls) = (SharedCounts::recording(&settings, step), HealthState::default());
+    let (counts, mut calls) = (SharedCounts::recording(&settings, step, None), HealthState::default());
     let read = async {
         LogRequest::new("analyze-performance", source).reduce(counts.clone()).read()?.outcome().await
     };

@@ -9,7 +9,7 @@ use super::deployments::json_output::{DetailLevel, EngineStatuses, Listed};
 use super::deployments::selection::{SelectionFlags, TARGETS_HELP};
 use super::deployments::view_selection::{Audience, ViewSelection};
 use super::deployments::{self, DeploymentFormat, json_output};
-use super::engine_flags::{self, BackendFlags};
+use super::engine_flags::BackendFlags;
 use super::terminal::{ColorFlag, has_colour, terminal_width};
 use super::{CommandResult, print, status};
 use crate::watch::fleet::health_tracker::HealthTracker;
@@ -72,16 +72,6 @@ pub struct ListDeploymentsArgs {
     engine: BackendFlags,
 }
 
-/// Lists the deployments.
-pub fn run(args: &ListArgs) -> CommandResult {
-    engine_flags::block_on(list(args))
-}
-
-/// Lists the deployments in the platform's flat shape.
-pub fn run_flat(args: &ListDeploymentsArgs) -> CommandResult {
-    engine_flags::block_on(list_flat(args))
-}
-
 /// The rows of a list. It inspects the containers whose health depends on their restart policy.
 async fn to_rows(backend: &SharedBackend, mut all: Vec<Deployment>) -> Vec<Listed> {
     let product = backend.product();
@@ -98,7 +88,8 @@ async fn to_rows(backend: &SharedBackend, mut all: Vec<Deployment>) -> Vec<Liste
         .collect()
 }
 
-async fn list(args: &ListArgs) -> CommandResult {
+/// Lists the deployments.
+pub async fn run(args: &ListArgs) -> CommandResult {
     let engines = args.engine.list().await?;
     let is_text = args.format == DeploymentFormat::Text;
     let view = ViewSelection::new(
@@ -143,7 +134,8 @@ async fn render_statuses(args: &ListArgs, engines: &[ListedEngine], choice: &Res
     status::to_table(&all, &limits, DetailLevel::default(), terminal_width(), has_colour(args.color))
 }
 
-async fn list_flat(args: &ListDeploymentsArgs) -> CommandResult {
+/// Lists the deployments in the platform's flat shape.
+pub async fn run_flat(args: &ListDeploymentsArgs) -> CommandResult {
     let backend = args.engine.connect().await?;
     let all = to_rows(&backend, deployments::select(&backend, &[]).await?).await;
     if args.format == DeploymentFormat::Json {

@@ -17,7 +17,7 @@ use super::deployments::selection::SelectionFlags;
 use super::engine_flags::BackendFlags;
 use super::run_report::report_watcher;
 use super::signals::{self, RunSignal};
-use super::timeline::TimelineFormat;
+use super::timeline::{Timeline, TimelineFormat};
 use super::{CommandError, CommandResult, FAILED, fail, in_background, required_data_dir, web};
 use crate::watch::alerts::pipeline::PlannedAlerts;
 use crate::watch::monitor::{self, MonitorOptions};
@@ -145,8 +145,11 @@ impl MonitorArgs {
         let is_reload = progress.branches.get().is_some();
         options.progress.carry_over(progress);
         progress.clone_from(&options.progress);
-        let own =
-            MonitorOptions { data_dir: Some(dir), dry_run: self.dry_run, report: self.format.to_reporter() };
+        let own = MonitorOptions {
+            data_dir: Some(dir),
+            dry_run: self.dry_run,
+            report: Timeline::reporter(self.format),
+        };
         let mut monitor = monitor::start(&plan, &options.progress, &own).map_err(fail)?;
         let _web = match web::start_beside(&plan, &options.progress, dir) {
             // A mistake in `web:` must not end the alerts of a running monitor.

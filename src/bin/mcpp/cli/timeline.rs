@@ -43,13 +43,6 @@ pub(super) struct Timeline {
     pub(super) zone: DefaultZone,
 }
 
-impl TimelineFormat {
-    /// Returns the printer of a monitor's timeline.
-    pub(super) fn to_reporter(self) -> MonitorReporter {
-        Timeline { format: self, zone: DefaultZone::local() }.to_reporter()
-    }
-}
-
 impl Timeline {
     /// Formats a date and time.
     pub(super) fn show(self, time: Nanos) -> String {
@@ -71,22 +64,24 @@ impl Timeline {
         self.print_entry(message.at, "would_send", &message.receiver, &message.text(), fields);
     }
 
-    fn to_reporter(self) -> MonitorReporter {
+    /// Returns the printer of a monitor's timeline, in local time.
+    pub(super) fn reporter(format: TimelineFormat) -> MonitorReporter {
+        let timeline = Timeline { format, zone: DefaultZone::local() };
         Arc::new(move |event| match event {
             MonitorEvent::Started(config) => print_notice(&config.describe()),
-            MonitorEvent::Transition(transition) => self.print_transition(transition),
-            MonitorEvent::Details(alert) if self.format == TimelineFormat::Text => {
+            MonitorEvent::Transition(transition) => timeline.print_transition(transition),
+            MonitorEvent::Details(alert) if format == TimelineFormat::Text => {
                 print(
                     &details(alert).lines().skip(1).flat_map(|line| ["    ", line, "\n"]).collect::<String>(),
                 );
             }
             MonitorEvent::Details(_) => {}
-            MonitorEvent::Message(message) => self.print_message(message),
+            MonitorEvent::Message(message) => timeline.print_message(message),
             MonitorEvent::Restart { at, event, deployment, text } => {
-                self.print_entry(at, event, "on_failure", text, json!({ "deployment": deployment }));
+                timeline.print_entry(at, event, "on_failure", text, json!({ "deployment": deployment }));
             }
             MonitorEvent::Group { at, event, group, text } => {
-                self.print_entry(at, event, group, text, json!({ "group": group }));
+                timeline.print_entry(at, event, group, text, json!({ "group": group }));
             }
             // A process that seems to monitor and does not is worse than one that its supervisor restarts.
             MonitorEvent::Panicked => std::process::exit(fail("the monitor panicked").print().into()),

@@ -18,7 +18,7 @@ use mcpp::mcp::client::ToolInfo;
 use mcpp::pipeline::engine::exit_code::{Ending, FinalAccount, Shortfall};
 
 use super::deployments::DeploymentFormat;
-use super::engine_flags::{self, BackendFlags};
+use super::engine_flags::BackendFlags;
 use super::server_flags::{FoundServer, ServerFlags, usage_lines};
 use super::status::parse_interval;
 use super::terminal::terminal_width;
@@ -62,11 +62,7 @@ pub struct ToolsArgs {
 }
 
 /// Requests and prints the tool list.
-pub fn run(args: &ToolsArgs) -> CommandResult {
-    engine_flags::block_on(list_tools(args))
-}
-
-async fn list_tools(args: &ToolsArgs) -> CommandResult {
+pub async fn run(args: &ToolsArgs) -> CommandResult {
     let before = args.diff.as_deref().map(saved::load).transpose()?;
     let server = args.server.find(&args.engine, args.timeout).await?;
     if let Some(rejection) = server.offer.rejection() {

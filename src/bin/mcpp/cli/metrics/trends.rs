@@ -66,9 +66,8 @@ impl Trends {
         self.recorded.insert(time);
         let Some(row) = row else { return };
         // If two pipelines follow one deployment, prefer the fuller sample: only one may count calls.
-        let known = |row: &TrendSample| row.known_count();
         let key = (time, row.deployment.clone());
-        if self.rows.get(&key).is_none_or(|other| known(other) <= known(&row)) {
+        if self.rows.get(&key).is_none_or(|other| other.known_count() <= row.known_count()) {
             self.rows.insert(key, row);
         }
     }

@@ -10,7 +10,7 @@ use tokio::sync::watch;
 
 use crate::cli::signals::RunSignal;
 use crate::cli::status_thread::StatusThread;
-use crate::cli::timeline::TimelineFormat;
+use crate::cli::timeline::{Timeline, TimelineFormat};
 use crate::cli::{CommandError, DONE, fail, print_notice, progress, web};
 use crate::dashboard::web::WebServer;
 use crate::watch::alerts::pipeline::PlannedAlerts;
@@ -209,7 +209,7 @@ impl PipelineStarter<'_> {
         let options = MonitorOptions {
             data_dir: self.data_dir.as_deref(),
             dry_run: self.args.dry_run,
-            report: TimelineFormat::Log.to_reporter(),
+            report: Timeline::reporter(TimelineFormat::Log),
         };
         let started = pipelines.iter().map(|one| monitor::start(&one.plan, &one.observed.progress, &options));
         started.filter_map(Result::transpose).collect::<Result<_, _>>().map_err(fail)

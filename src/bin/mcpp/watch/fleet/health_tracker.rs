@@ -66,13 +66,8 @@ impl SharedCounts {
         }
     }
 
-    /// Creates a sink that counts events of any age in windows of length `step`.
-    pub fn recording(settings: &HealthSettings, step: Nanos) -> SharedCounts {
-        SharedCounts::recording_until(settings, step, None)
-    }
-
-    /// The same without the records that the container engine has received from `end` on.
-    pub fn recording_until(settings: &HealthSettings, step: Nanos, end: Option<Nanos>) -> SharedCounts {
+    /// Creates a sink that counts events of any age in windows of length `step`. `end` is as in [`SharedCounts::new`].
+    pub fn recording(settings: &HealthSettings, step: Nanos, end: Option<Nanos>) -> SharedCounts {
         let counter = ActivityCounter::new(step, None, &settings.team_label).until(end);
         SharedCounts {
             counter: Arc::new(counter),
@@ -228,7 +223,7 @@ impl HealthTracker {
 
         let sink = SharedCounts {
             interest: EventInterest::Everything,
-            ..SharedCounts::recording(&self.settings, HOUR)
+            ..SharedCounts::recording(&self.settings, HOUR, None)
         };
         let reads = stream::iter(new).for_each_concurrent(MAX_CONCURRENT_READS, async |(id, exit)| {
             let source = backend_source(

@@ -22,7 +22,7 @@ async fn read(
     since: Nanos,
     until: Option<Nanos>,
 ) -> Result<BTreeMap<(String, String), ToolCounts>, String> {
-    let counts = SharedCounts::recording_until(&HealthSettings::default(), DAY, until);
+    let counts = SharedCounts::recording(&HealthSettings::default(), DAY, until);
     let source = backend_source(engine, Some(since), json!({ "targets": [format!("id:{container}")] }));
     let read = async { LogRequest::new("rollout", source).reduce(counts.clone()).read()?.wait().await };
     if let Some(why) = read.await.map_err(|error| error_chain(&error))?.failed.first() {

@@ -128,7 +128,7 @@ impl RecordedContainers {
         self.health.update(&polls, now, &settings);
         let all = Facts { now, settings: &settings, state: &self.health, engines: &polls }.deployments();
         let row = |one: &DeploymentHealth| {
-            TrendSample::from_status(time, one, tools.get(&one.deployment.scoped_name()))
+            TrendSample::new(time, &one.deployment, Some(one), tools.get(&one.deployment.scoped_name()))
         };
         polls[0].has_succeeded().then(|| all.iter().map(row).collect())
     }

@@ -31,16 +31,7 @@ fn keys() -> impl Iterator<Item = &'static str> {
 }
 
 impl TrendSample {
-    /// Builds a sample from a deployment's status and tool metrics.
-    pub fn from_status(
-        time: i64,
-        status: &DeploymentHealth,
-        tools: Option<&DeploymentToolMetrics<'_>>,
-    ) -> TrendSample {
-        TrendSample::new(time, &status.deployment, Some(status), tools)
-    }
-
-    /// Like [`TrendSample::from_status`]. A server that is known only by its log has no status.
+    /// Builds a sample from a deployment's status and tool metrics. A server that is known only by its log has no status.
     pub fn new(
         time: i64,
         deployment: &Deployment,
