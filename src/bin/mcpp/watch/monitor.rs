@@ -93,17 +93,6 @@ pub struct MonitorOptions<'a> {
     pub report: MonitorReporter,
 }
 
-/// Why a monitor did not start.
-#[derive(Debug, thiserror::Error)]
-pub enum MonitorError {
-    /// Its files or its notifier are unusable.
-    #[error("{0}")]
-    Open(String),
-    /// The system has no thread left.
-    #[error("cannot spawn a thread for the monitor: {0}")]
-    Spawn(std::io::Error),
-}
-
 /// The destination of an evaluation's results.
 enum Effects {
     /// The notifier comes first, so that it stops before the directory is unlocked.
@@ -128,9 +117,9 @@ pub fn start(
     plan: &Plan,
     progress: &Arc<Progress>,
     options: &MonitorOptions<'_>,
-) -> Result<Option<Worker>, MonitorError> {
+) -> Result<Option<Worker>, String> {
     let Some(alerts) = PlannedAlerts::of(plan) else { return Ok(None) };
-    let (effects, mut state) = Effects::open(alerts, &plan.name, options).map_err(MonitorError::Open)?;
+    let (effects, mut state) = Effects::open(alerts, &plan.name, options)?;
     let selections =
         Option::<Vec<_>>::from_iter(plan.sources.iter().map(|source| Some(source.containers()?.1)));
     state.select(selections.as_deref());
@@ -177,7 +166,9 @@ pub fn start(
         let Err(_) = AssertUnwindSafe(all).catch_unwind().await;
         report(MonitorEvent::Panicked);
     };
-    Worker::start("monitor", work).map(Some).map_err(MonitorError::Spawn)
+    Worker::start("monitor", work)
+        .map(Some)
+        .map_err(|cause| format!("cannot spawn a thread for the monitor: {cause}"))
 }
 
 /// Lists the container engines that a plan reads, each with the selections of its sources.
