@@ -60,7 +60,7 @@ impl Timeline {
     }
 
     pub(super) fn print_message(self, message: &Notification) {
-        let fields = json!({ "receiver": message.receiver, "kind": message.kind.as_str() });
+        let fields = json!({ "receiver": message.receiver, "kind": message.kind });
         self.print_entry(message.at, "would_send", &message.receiver, &message.text(), fields);
     }
 

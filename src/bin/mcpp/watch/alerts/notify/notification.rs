@@ -17,17 +17,6 @@ pub enum NotificationKind {
     Reminder,
 }
 
-impl NotificationKind {
-    /// The name in lower case.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            NotificationKind::Firing => "firing",
-            NotificationKind::Resolved => "resolved",
-            NotificationKind::Reminder => "reminder",
-        }
-    }
-}
-
 /// One message about a group of alerts.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Notification {
