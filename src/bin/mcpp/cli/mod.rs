@@ -240,8 +240,8 @@ pub fn main(args: impl IntoIterator<Item = OsString>, commit: &str) -> u8 {
     if args.get(1).is_some_and(|first| first == child::EXEC_ARGUMENT) {
         return CommandError::from(child::exec_server(&args[2..])).print();
     }
-    let matches = match parse(&args, commit) {
-        Ok(matches) => matches,
+    let cli = match parse(&args, commit).and_then(|matches| Cli::from_arg_matches(&matches)) {
+        Ok(cli) => cli,
         Err(error) => {
             let code = if error.use_stderr() { USAGE } else { DONE };
             // clap quotes an argument as it is, and a pattern of the shell can make one of any file's name.
@@ -260,13 +260,6 @@ pub fn main(args: impl IntoIterator<Item = OsString>, commit: &str) -> u8 {
                 print_notice(&hint);
             }
             return code;
-        }
-    };
-    let cli = match Cli::from_arg_matches(&matches) {
-        Ok(cli) => cli,
-        Err(error) => {
-            drop(error.print());
-            return USAGE;
         }
     };
     init_logging(
