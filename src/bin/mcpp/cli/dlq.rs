@@ -13,6 +13,7 @@ use mcpp::base::config::flag_sources::FlagSources;
 use mcpp::base::sorting::SharedSort as _;
 use mcpp::base::telemetry::error_chain;
 use mcpp::base::text::human::blank_controls;
+use mcpp::base::wording::truncate;
 use mcpp::pipeline::engine::RecordFilter;
 use mcpp::pipeline::engine::dlq_replay::{Replay, ReplayCounts, ReplayError, matches_filter};
 use mcpp::pipeline::engine::exit_code::{Ending, FinalAccount, Shortfall};
@@ -382,9 +383,5 @@ fn truncate_to_seconds(time: &str) -> &str {
 }
 
 fn one_line(text: &str) -> String {
-    let text = blank_controls(text);
-    match text.char_indices().nth(200) {
-        Some((at, _)) => format!("{}…", &text[..at]),
-        None => text,
-    }
+    truncate(&blank_controls(text), 200)
 }

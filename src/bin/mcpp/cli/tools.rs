@@ -12,7 +12,7 @@ use mcpp::base::sorting::IntoMap as _;
 use mcpp::base::text::human;
 use mcpp::base::text::human::table::{TableCell, framed, wrap};
 use mcpp::base::text::json_yaml::{decimal, object, to_json, verbatim};
-use mcpp::base::wording::grouped;
+use mcpp::base::wording::{grouped, truncate};
 use mcpp::mcp::calls::tool_lists::estimated_tokens;
 use mcpp::mcp::client::ToolInfo;
 use mcpp::pipeline::engine::exit_code::{Ending, FinalAccount, Shortfall};
@@ -128,7 +128,7 @@ fn to_table(
                 about.unwrap_or_default(),
                 &grouped(estimated_tokens(*size)),
             ];
-            cells.map(|text| TableCell::new(&truncate(text))).to_vec()
+            cells.map(|text| TableCell::new(&truncate(text, MAX_CELL_WIDTH))).to_vec()
         })
         .collect();
     let table = if rows.is_empty() {
@@ -136,7 +136,8 @@ fn to_table(
     } else {
         framed(&["Tool", "Arguments", "Description", "Tokens"], &rows, &[2, 1], width, false)
     };
-    let server = [&offer.server.name, &offer.server.version].map(|text| text.as_deref().map(truncate));
+    let server = [&offer.server.name, &offer.server.version]
+        .map(|text| text.as_deref().map(|text| truncate(text, MAX_CELL_WIDTH)));
     let server = server.into_iter().flatten().collect::<Vec<_>>().join(" ");
     let server = if server.is_empty() { server } else { format!(" ({server})") };
     let (count, took) = (offer.tools.len(), offer.took.as_millis());
@@ -150,12 +151,4 @@ fn to_table(
     table
         + &wrap(&format!("🛠️ {count} tools of {name}{server}, in {took} ms{source}"), width)
         + &wrap(&cost, width)
-}
-
-/// Truncates text to the maximum cell width.
-fn truncate(text: &str) -> String {
-    match text.char_indices().nth(MAX_CELL_WIDTH) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text.to_owned(),
-    }
 }

@@ -15,6 +15,7 @@ use mcpp::base::text::human::table::{self, TableCell, truncate_middle};
 use mcpp::base::text::human::{self, UNKNOWN};
 use mcpp::base::text::ndjson;
 use mcpp::base::text::template::write_value;
+use mcpp::base::wording::truncate;
 use mcpp::pipeline::expr::quantity;
 
 /// A table is aligned in pages of this many rows. Bars have one page.
@@ -245,9 +246,7 @@ fn readable(value: Value<'_>, zone: Option<DefaultZone>) -> String {
     match value {
         Value::Missing => UNKNOWN.to_owned(),
         Value::Text(text) | Value::Escaped(text) | Value::Json(text) => {
-            let text = human::clean(text, true).replace('\n', " ");
-            let cut = text.char_indices().nth(MAX_CELL_WIDTH).map(|(end, _)| format!("{}…", &text[..end]));
-            cut.unwrap_or(text)
+            truncate(&human::clean(text, true).replace('\n', " "), MAX_CELL_WIDTH)
         }
         Value::Duration(nanos) => human::duration(nanos),
         Value::Bytes(count) => human::bytes(count),

@@ -14,6 +14,7 @@ use mcpp::base::event::{Nanos, time};
 use mcpp::base::lexer::percent::percent_encode;
 use mcpp::base::net::host::split_origin;
 use mcpp::base::text::human::clean;
+use mcpp::base::wording::truncate;
 pub use mcpp::mcp::calls::counts::Labels;
 use mcpp::mcp::calls::counts::labelled_server;
 
@@ -124,8 +125,5 @@ impl Alert {
 /// Makes untrusted text one line without control characters, truncated to `max_chars` and an ellipsis.
 pub fn one_line(text: &str, max_chars: usize) -> String {
     let line = clean(text.trim().as_bytes(), true).replace(['\n', '\u{2028}', '\u{2029}'], " ");
-    match line.char_indices().nth(max_chars) {
-        Some((end, _)) => format!("{}…", &line[..end]),
-        None => line,
-    }
+    truncate(&line, max_chars)
 }
