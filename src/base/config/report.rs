@@ -1,11 +1,11 @@
 //! Renders findings as text or JSON. The only file in the library that uses miette.
 
 use std::collections::HashSet;
-use std::fmt::{self, Write as _};
+use std::fmt::Write as _;
 use std::ops::Range;
 
 use miette::{
-    Diagnostic, GraphicalReportHandler, GraphicalTheme, LabeledSpan, MietteError, MietteSpanContents,
+    GraphicalReportHandler, GraphicalTheme, LabeledSpan, MietteDiagnostic, MietteError, MietteSpanContents,
     SourceCode, SourceSpan, SpanContents,
 };
 use serde_json::{Value, json};
@@ -100,10 +100,10 @@ impl Report {
                 let _ = writeln!(out, "  ⚠ {}:{line}: {}", escape(&file.name), escape(&finding.message));
                 continue;
             }
-            let rendered = RenderedFinding::new(finding, file);
+            let rendered = to_diagnostic(finding, file);
             // If rendering fails, still show the message. Writing to a `String` cannot fail.
-            if handler.render_report(&mut out, &rendered).is_err() {
-                let _ = writeln!(out, "{}", rendered.message);
+            if handler.render_report(&mut out, &*rendered).is_err() {
+                let _ = writeln!(out, "{rendered}");
             }
             out.push('\n');
         }
@@ -160,56 +160,44 @@ impl Report {
 }
 
 /// One finding as miette draws it.
-#[derive(Debug)]
-struct RenderedFinding {
-    message: String,
-    label: String,
-    help: Option<String>,
-    severity: miette::Severity,
-    /// The source text, unless it is secret or too long.
-    source: Option<SingleLineFile>,
-    range: Range<usize>,
-}
-
-impl RenderedFinding {
-    fn new(finding: &Finding, file: Option<&SourceFile>) -> RenderedFinding {
-        let (name, text, start) = match file {
-            Some(file) => (file.name.as_str(), file.text.as_str(), file.start),
-            None => ("", "", 0),
-        };
-        let begin = finding.range.start.saturating_sub(start).min(text.len());
-        let end = finding.range.end.saturating_sub(start).clamp(begin, text.len());
-        // Underline only the first line of a multi-line range.
-        let first = text.get(begin..end).unwrap_or("");
-        let end = begin + first.find(['\n', '\r']).unwrap_or(first.len());
-        // A secret flag has a name but no source text.
-        let is_secret = text.is_empty() && name.starts_with("--");
-        let place = match file {
-            _ if is_secret => Some(name.to_owned()),
-            Some(file) if line_len(text.as_bytes(), begin) > MAX_QUOTED_LINE => {
-                let at = file.line_column(finding.range.start);
-                Some(format!("{name}:{}:{}", at.line, at.column))
-            }
-            _ => None,
-        };
-        let hidden = place.is_some();
-        let message =
-            place.map_or_else(|| finding.message.clone(), |place| format!("{place}: {}", finding.message));
-        RenderedFinding {
-            message: escape(&message).into_owned(),
-            label: escape(&finding.label).into_owned(),
-            help: finding.help.as_ref().map(|help| escape(help).into_owned()),
-            severity: match finding.severity {
-                Severity::Error => miette::Severity::Error,
-                Severity::Warning => miette::Severity::Warning,
-            },
-            source: (!hidden).then(|| SingleLineFile {
-                name: escape(name).into_owned(),
-                text: without_controls(&mask_source(text)),
-            }),
-            range: begin..end,
+fn to_diagnostic(finding: &Finding, file: Option<&SourceFile>) -> miette::Report {
+    let (name, text, start) = match file {
+        Some(file) => (file.name.as_str(), file.text.as_str(), file.start),
+        None => ("", "", 0),
+    };
+    let begin = finding.range.start.saturating_sub(start).min(text.len());
+    let end = finding.range.end.saturating_sub(start).clamp(begin, text.len());
+    // Underline only the first line of a multi-line range.
+    let first = text.get(begin..end).unwrap_or("");
+    let end = begin + first.find(['\n', '\r']).unwrap_or(first.len());
+    // A secret flag has a name but no source text.
+    let is_secret = text.is_empty() && name.starts_with("--");
+    let place = match file {
+        _ if is_secret => Some(name.to_owned()),
+        Some(file) if line_len(text.as_bytes(), begin) > MAX_QUOTED_LINE => {
+            let at = file.line_column(finding.range.start);
+            Some(format!("{name}:{}:{}", at.line, at.column))
         }
+        _ => None,
+    };
+    let hidden = place.is_some();
+    let message =
+        place.map_or_else(|| finding.message.clone(), |place| format!("{place}: {}", finding.message));
+    let severity = match finding.severity {
+        Severity::Error => miette::Severity::Error,
+        Severity::Warning => miette::Severity::Warning,
+    };
+    let label = LabeledSpan::new_with_span(Some(escape(&finding.label).into_owned()), begin..end);
+    let mut diagnostic = MietteDiagnostic::new(escape(&message)).with_severity(severity).with_label(label);
+    diagnostic.help = finding.help.as_ref().map(|help| escape(help).into_owned());
+
+    let report = miette::Report::new(diagnostic);
+    // A secret or a very long line is not quoted.
+    if hidden {
+        return report;
     }
+    let text = without_controls(&mask_source(text));
+    report.with_source_code(SingleLineFile { name: escape(name).into_owned(), text })
 }
 
 /// The length of the line that contains byte `at`.
@@ -263,28 +251,4 @@ fn without_controls(text: &str) -> String {
         }
     }
     out
-}
-
-impl fmt::Display for RenderedFinding {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
-impl std::error::Error for RenderedFinding {}
-
-impl Diagnostic for RenderedFinding {
-    fn severity(&self) -> Option<miette::Severity> {
-        Some(self.severity)
-    }
-    fn help<'a>(&'a self) -> Option<Box<dyn fmt::Display + 'a>> {
-        self.help.as_ref().map(|help| Box::new(help) as Box<dyn fmt::Display>)
-    }
-    fn source_code(&self) -> Option<&dyn SourceCode> {
-        self.source.as_ref().map(|source| source as &dyn SourceCode)
-    }
-    fn labels(&self) -> Option<Box<dyn Iterator<Item = LabeledSpan> + '_>> {
-        let label = LabeledSpan::new_with_span(Some(self.label.clone()), self.range.clone());
-        Some(Box::new(std::iter::once(label)))
-    }
 }
