@@ -6,7 +6,7 @@
 
 use std::collections::HashMap;
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,7 @@ use super::document::{Node, NodeValue};
 use super::listen_address::ListenAddress;
 use super::test_cases::TestCase;
 use super::toggle::Toggle;
-use super::validate::Validator;
+use super::validate::{Validator, unknown_key};
 use super::web::WebSettings;
 use super::{Diags, Interval, Settings, Size, suggest};
 
@@ -201,6 +201,8 @@ pub struct PipelineReader<'a> {
     pub validator: Validator<'a>,
     /// The available kinds.
     pub kinds: &'a ComponentKinds,
+    /// Base directory for relative paths.
+    pub dir: &'a Path,
 }
 
 /// The type of an entry, for messages.
@@ -231,7 +233,7 @@ impl ComponentType {
 
 impl PipelineReader<'_> {
     /// Reads a file's tree, reporting invalid and missing entries.
-    pub fn read(&self, root: Node, dir: &std::path::Path, diags: &mut Diags) -> PipelineFile {
+    pub fn read(&self, root: Node, diags: &mut Diags) -> PipelineFile {
         let mut pipeline = PipelineFile::default();
         let range = root.range.clone();
         let described = root.describe();
@@ -249,19 +251,19 @@ impl PipelineReader<'_> {
             }
             let known = properties.keys().map(String::as_str).chain(KEYS);
             if !KEYS.contains(&key.as_str()) && !properties.contains_key(&key) {
-                self.validator.unknown_key(&key, &range, &node, known, diags);
+                unknown_key(&key, &range, &node, known, diags);
                 continue;
             }
             pipeline.locations.insert(key.clone(), range.clone());
             match key.as_str() {
-                "sources" => self.read_named(ComponentType::Source, node, &range, dir, &mut pipeline, diags),
-                "sinks" => self.read_named(ComponentType::Sink, node, &range, dir, &mut pipeline, diags),
+                "sources" => self.read_named(ComponentType::Source, node, &range, &mut pipeline, diags),
+                "sinks" => self.read_named(ComponentType::Sink, node, &range, &mut pipeline, diags),
                 "alerts" => {
                     pipeline.alerts = Some(node).filter(|node| !matches!(node.value, NodeValue::Bool(false)))
                 }
                 "stages" => {
                     let before = diags.findings.len();
-                    pipeline.stages.extend(self.stages(node, &range, dir, diags));
+                    pipeline.stages.extend(self.stages(node, &range, diags));
                     pipeline.incomplete |= diags.findings.len() > before;
                 }
                 _ => {
@@ -293,7 +295,6 @@ impl PipelineReader<'_> {
         ty: ComponentType,
         node: Node,
         key: &Range<usize>,
-        dir: &std::path::Path,
         pipeline: &mut PipelineFile,
         diags: &mut Diags,
     ) {
@@ -320,7 +321,7 @@ impl PipelineReader<'_> {
                 );
             }
             let before = diags.findings.len();
-            let entry = self.entry(ty, node, &range, dir, diags);
+            let entry = self.entry(ty, node, &range, diags);
             pipeline.incomplete |=
                 entry.is_none() || ty == ComponentType::Source && diags.findings.len() > before;
             if let Some(mut entry) = entry {
@@ -333,13 +334,7 @@ impl PipelineReader<'_> {
         }
     }
 
-    fn stages(
-        &self,
-        node: Node,
-        key: &Range<usize>,
-        dir: &std::path::Path,
-        diags: &mut Diags,
-    ) -> Vec<Component> {
+    fn stages(&self, node: Node, key: &Range<usize>, diags: &mut Diags) -> Vec<Component> {
         let location = if node.range.is_empty() { key.clone() } else { node.range.clone() };
         let described = node.describe();
         let items = match node.value {
@@ -354,7 +349,7 @@ impl PipelineReader<'_> {
         let mut stages = Vec::new();
         for item in items {
             let range = item.range.clone();
-            stages.extend(self.entry(ComponentType::Stage, item, &range, dir, diags));
+            stages.extend(self.entry(ComponentType::Stage, item, &range, diags));
         }
         stages
     }
@@ -365,7 +360,6 @@ impl PipelineReader<'_> {
         ty: ComponentType,
         node: Node,
         name: &Range<usize>,
-        dir: &std::path::Path,
         diags: &mut Diags,
     ) -> Option<Component> {
         let kinds = match ty {
@@ -399,7 +393,7 @@ impl PipelineReader<'_> {
         for (key, range, mut node) in entries {
             let kind = kinds.iter().position(|kind| kind.name == key);
             if let Some(list) = stage_lists.iter().position(|name| *name == key) {
-                lists[list] = self.stages(node, &range, dir, diags);
+                lists[list] = self.stages(node, &range, diags);
             } else if let Some(option) = self.kinds.sink_options.iter().find(|option| option.name == key)
                 && ty == ComponentType::Sink
             {
@@ -446,7 +440,7 @@ impl PipelineReader<'_> {
                 if ty == ComponentType::Sink {
                     extra.extend(self.kinds.sink_options.iter().map(|option| option.name));
                 }
-                self.validator.unknown_key(&key, &range, &node, names().chain(extra), diags);
+                unknown_key(&key, &range, &node, names().chain(extra), diags);
             }
         }
         let before = diags.findings.len();
@@ -461,7 +455,7 @@ impl PipelineReader<'_> {
             kind,
             location: key_location,
             settings,
-            dir: dir.to_owned(),
+            dir: self.dir.to_owned(),
             valid,
             stages,
             else_stages,
@@ -495,7 +489,7 @@ impl PipelineReader<'_> {
         for (key, range, node) in unknown {
             let is_word = key.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'-' | b'.'));
             if !is_word {
-                self.validator.unknown_key(&key, &range, &node, names.iter().copied(), diags);
+                unknown_key(&key, &range, &node, names.iter().copied(), diags);
                 continue;
             }
             if ty != ComponentType::Stage && self.kinds.absent.contains(&key.as_str()) {

@@ -24,46 +24,42 @@ pub struct Validator<'a> {
     pub secrets: &'a Secrets,
 }
 
-/// One JSON Schema with its definitions.
+/// One JSON Schema with its definitions, which checks values against its parts.
 #[derive(Clone, Copy)]
 struct RootSchema<'a> {
     root: &'a Value,
+    validator: Validator<'a>,
 }
 
 impl Validator<'_> {
     /// Validates settings. `name` is the location of their key, which is underlined if something is missing.
     pub fn validate(&self, schema: &Value, node: &mut Node, name: &Range<usize>, diags: &mut Diags) {
-        self.check_value(RootSchema { root: schema }, schema, node, name, diags);
+        RootSchema { root: schema, validator: *self }.check_value(schema, node, name, diags);
     }
+}
 
-    fn check_value(
-        &self,
-        root: RootSchema<'_>,
-        schema: &Value,
-        node: &mut Node,
-        name: &Range<usize>,
-        diags: &mut Diags,
-    ) {
-        let schema = root.resolve(schema);
+impl<'a> RootSchema<'a> {
+    fn check_value(&self, schema: &Value, node: &mut Node, name: &Range<usize>, diags: &mut Diags) {
+        let schema = self.resolve(schema);
         let Some(rules) = schema.as_object() else { return };
         for part in list(rules, "allOf") {
-            self.check_value(root, part, node, name, diags);
+            self.check_value(part, node, name, diags);
         }
         let alternatives: Vec<&Value> = list(rules, "anyOf").iter().chain(list(rules, "oneOf")).collect();
         if !alternatives.is_empty() {
-            self.check_alternatives(root, &alternatives, node, name, diags);
+            self.check_alternatives(&alternatives, node, name, diags);
             return;
         }
-        self.coerce(root, rules, node);
+        self.coerce(rules, node);
         let location = if node.range.is_empty() { name.clone() } else { node.range.clone() };
-        if !root.accepts_type(schema, node) {
-            let expected = root.describe(schema);
+        if !self.accepts_type(schema, node) {
+            let expected = self.describe(schema);
             let message = format!("expected {expected}, found {}", node.describe());
-            diags.error(location, message, format!("not {expected}"), self.help_for_type(root, schema, node));
+            diags.error(location, message, format!("not {expected}"), self.help_for_type(schema, node));
             return;
         }
         match &mut node.value {
-            NodeValue::Text { .. } => self.check_text(rules, node, &location, diags),
+            NodeValue::Text { .. } => check_text(rules, node, &location, diags),
             NodeValue::Int(n) => check_number(rules, *n as f64, location, diags),
             NodeValue::Float(n) => check_number(rules, *n, location, diags),
             NodeValue::List(items) => {
@@ -71,18 +67,18 @@ impl Validator<'_> {
                 if let Some(schema) = rules.get("items") {
                     for item in items {
                         let range = item.range.clone();
-                        self.check_value(root, schema, item, &range, diags);
+                        self.check_value(schema, item, &range, diags);
                     }
                 }
             }
-            NodeValue::Map(_) => self.check_map(root, rules, node, name, diags),
+            NodeValue::Map(_) => self.check_map(rules, node, name, diags),
             NodeValue::Null | NodeValue::Bool(_) => {}
         }
     }
 
     /// Coerces an empty value to an empty map, and a single variable to the expected scalar type.
-    fn coerce(&self, root: RootSchema<'_>, rules: &Map<String, Value>, node: &mut Node) {
-        let wanted = root.types(rules);
+    fn coerce(&self, rules: &Map<String, Value>, node: &mut Node) {
+        let wanted = self.types(rules);
         match &node.value {
             NodeValue::Null if wanted == ["object"] && list(rules, "required").is_empty() => {
                 node.value = NodeValue::Map(Vec::new());
@@ -90,7 +86,7 @@ impl Validator<'_> {
             NodeValue::Text { text, .. }
                 if !wanted.is_empty()
                     && !wanted.contains(&"string")
-                    && self.secrets.is_expanded(&node.range) =>
+                    && self.validator.secrets.is_expanded(&node.range) =>
             {
                 if let Some(value) = resolve_plain(text.trim()) {
                     node.value = value;
@@ -100,10 +96,10 @@ impl Validator<'_> {
         }
     }
 
-    fn help_for_type(&self, root: RootSchema<'_>, schema: &Value, node: &Node) -> Option<String> {
+    fn help_for_type(&self, schema: &Value, node: &Node) -> Option<String> {
         let rules = schema.as_object()?;
-        let wanted = root.types(rules);
-        let source = self.files.source(&node.range);
+        let wanted = self.types(rules);
+        let source = self.validator.files.source(&node.range);
         let format = rules.get("format").and_then(Value::as_str);
         match &node.value {
             NodeValue::Int(_) | NodeValue::Float(_) if format == Some("size") => {
@@ -130,59 +126,7 @@ impl Validator<'_> {
         }
     }
 
-    fn check_text(
-        &self,
-        rules: &Map<String, Value>,
-        node: &Node,
-        location: &Range<usize>,
-        diags: &mut Diags,
-    ) {
-        let NodeValue::Text { text, .. } = &node.value else { return };
-        if let Some(values) = allowed(rules) {
-            if !values.contains(&text.as_str()) {
-                let message = format!("`{text}` is not a valid value for this setting");
-                diags.error(
-                    location.clone(),
-                    message,
-                    "unknown",
-                    suggest::help(text, values.iter().copied()),
-                );
-            }
-            return;
-        }
-        let parse_error = match rules.get("format").and_then(Value::as_str) {
-            Some("size") => units::Size::parse(text).err(),
-            Some("interval") => units::Interval::parse(text).err(),
-            _ => None,
-        };
-        if let Some(error) = parse_error {
-            let (message, help) = error.split_once("; ").unwrap_or((&error, ""));
-            diags.error(location.clone(), message, "here", (!help.is_empty()).then(|| help.to_owned()));
-            return;
-        }
-        if text.is_empty() && rules.get("minLength").and_then(Value::as_u64).is_some_and(|min| min > 0) {
-            diags.error(location.clone(), "this must not be empty", "empty", Some("write a value".into()));
-            return;
-        }
-        let formatted = rules.contains_key("format");
-        if let Some(pattern) = rules.get("pattern").and_then(Value::as_str)
-            && !formatted
-            && let Ok(regex) = regex::Regex::new(pattern)
-            && !regex.is_match(text)
-        {
-            let help = Some(format!("it must match {pattern}"));
-            diags.error(location.clone(), format!("`{text}` has an invalid format"), "invalid format", help);
-        }
-    }
-
-    fn check_map(
-        &self,
-        root: RootSchema<'_>,
-        rules: &Map<String, Value>,
-        node: &mut Node,
-        name: &Range<usize>,
-        diags: &mut Diags,
-    ) {
+    fn check_map(&self, rules: &Map<String, Value>, node: &mut Node, name: &Range<usize>, diags: &mut Diags) {
         let NodeValue::Map(entries) = &mut node.value else { return };
         let empty = Map::new();
         let properties = rules.get("properties").and_then(Value::as_object).unwrap_or(&empty);
@@ -191,15 +135,15 @@ impl Validator<'_> {
         if let Some((key, range, value)) = entries.iter().find(|(key, _, value)| {
             key.contains(')') && value.range.is_empty() && value.value == NodeValue::Null
         }) {
-            return self.unknown_key(key, range, value, std::iter::empty(), diags);
+            return unknown_key(key, range, value, std::iter::empty(), diags);
         }
         for (key, range, value) in entries.iter_mut() {
             match (properties.get(key), others) {
-                (Some(schema), _) => self.check_value(root, schema, value, range, diags),
+                (Some(schema), _) => self.check_value(schema, value, range, diags),
                 (None, Some(Value::Bool(false))) => {
-                    self.unknown_key(key, range, value, properties.keys().map(String::as_str), diags);
+                    unknown_key(key, range, value, properties.keys().map(String::as_str), diags);
                 }
-                (None, Some(schema)) => self.check_value(root, schema, value, range, diags),
+                (None, Some(schema)) => self.check_value(schema, value, range, diags),
                 (None, None) => {}
             }
         }
@@ -211,39 +155,15 @@ impl Validator<'_> {
                     && suggest::near_miss(key, properties.keys().map(String::as_str)) == Some(required)
             };
             if !entries.iter().any(|(key, _, _)| key == required || is_misspelt(key)) {
-                let schema = properties.get(required).map(|schema| root.describe(root.resolve(schema)));
+                let schema = properties.get(required).map(|schema| self.describe(self.resolve(schema)));
                 let help = schema.map(|what| format!("write {required}: and {what}"));
                 diags.error(name.clone(), format!("`{required}` is missing"), "required here", help);
             }
         }
     }
 
-    /// Reports an unknown key.
-    pub fn unknown_key<'k>(
-        &self,
-        key: &str,
-        range: &Range<usize>,
-        value: &Node,
-        known: impl Iterator<Item = &'k str> + Clone,
-        diags: &mut Diags,
-    ) {
-        let is_word = key.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'-' | b'.'));
-        if !is_word && value.value == NodeValue::Null && value.range.is_empty() {
-            let help = Some("quote the whole value".into());
-            diags.error(range.clone(), "`,` ends an unquoted value here", "read as a separate key", help);
-            return;
-        }
-        diags.error(
-            range.clone(),
-            format!("unknown key `{key}`"),
-            "not allowed here",
-            suggest::help(key, known),
-        );
-    }
-
     fn check_alternatives(
         &self,
-        root: RootSchema<'_>,
         alternatives: &[&Value],
         node: &mut Node,
         name: &Range<usize>,
@@ -252,35 +172,35 @@ impl Validator<'_> {
         let mut best: Option<(usize, Diags)> = None;
         for alternative in alternatives {
             let (mut copy, mut found) = (node.clone(), Diags::default());
-            self.check_value(root, alternative, &mut copy, name, &mut found);
+            self.check_value(alternative, &mut copy, name, &mut found);
             if found.findings.is_empty() {
                 *node = copy;
                 return;
             }
-            let fit = root.match_score(root.resolve(alternative), node);
+            let fit = self.match_score(self.resolve(alternative), node);
             if fit > 0 && best.as_ref().is_none_or(|(old, _)| fit > *old) {
                 best = Some((fit, found));
             }
         }
         let location = if node.range.is_empty() { name.clone() } else { node.range.clone() };
         if let NodeValue::Text { text, .. } = &node.value {
-            if alternatives.iter().any(|a| root.resolve(a)["properties"].get(text).is_some()) {
+            if alternatives.iter().any(|a| self.resolve(a)["properties"].get(text).is_some()) {
                 let help = Some(format!("write {{ {text}: … }}"));
                 return diags.error(location, format!("`{text}` needs a value of its own"), "no value", help);
             }
             let values: Vec<&str> =
-                alternatives.iter().filter_map(|a| allowed(root.resolve(a).as_object()?)).flatten().collect();
+                alternatives.iter().filter_map(|a| allowed(self.resolve(a).as_object()?)).flatten().collect();
             if !values.is_empty() {
                 let message = format!("`{text}` is not a valid value for this setting");
                 diags.error(location, message, "unknown", suggest::help(text, values));
                 return;
             }
         }
-        if let (NodeValue::Map(entries), Some(keys)) = (&node.value, root.tags(alternatives))
+        if let (NodeValue::Map(entries), Some(keys)) = (&node.value, self.tags(alternatives))
             && let Some((key, range, value)) =
                 entries.iter().find(|(key, _, _)| !keys.contains(&key.as_str()))
         {
-            self.unknown_key(key, range, value, keys.into_iter(), diags);
+            unknown_key(key, range, value, keys.into_iter(), diags);
             return;
         }
         if let Some((_, found)) = best {
@@ -288,19 +208,17 @@ impl Validator<'_> {
             return;
         }
         let mut expected: Vec<String> =
-            alternatives.iter().map(|a| root.describe(root.resolve(a))).filter(|d| d != "nothing").collect();
+            alternatives.iter().map(|a| self.describe(self.resolve(a))).filter(|d| d != "nothing").collect();
         expected.dedup();
         let expected = expected.join(" or ");
         let message = format!("expected {expected}, found {}", node.describe());
         let help = match alternatives {
-            [one, ..] => self.help_for_type(root, root.resolve(one), node),
+            [one, ..] => self.help_for_type(self.resolve(one), node),
             [] => None,
         };
         diags.error(location, message, format!("not {expected}"), help);
     }
-}
 
-impl<'a> RootSchema<'a> {
     fn resolve(self, schema: &'a Value) -> &'a Value {
         let mut schema = schema;
         // `$ref` chains are short; the limit guards against a cycle.
@@ -412,6 +330,23 @@ impl<'a> RootSchema<'a> {
     }
 }
 
+/// Reports an unknown key.
+pub(super) fn unknown_key<'k>(
+    key: &str,
+    range: &Range<usize>,
+    value: &Node,
+    known: impl Iterator<Item = &'k str> + Clone,
+    diags: &mut Diags,
+) {
+    let is_word = key.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'_' | b'-' | b'.'));
+    if !is_word && value.value == NodeValue::Null && value.range.is_empty() {
+        let help = Some("quote the whole value".into());
+        diags.error(range.clone(), "`,` ends an unquoted value here", "read as a separate key", help);
+        return;
+    }
+    diags.error(range.clone(), format!("unknown key `{key}`"), "not allowed here", suggest::help(key, known));
+}
+
 fn list<'a>(rules: &'a Map<String, Value>, key: &str) -> &'a [Value] {
     rules.get(key).and_then(Value::as_array).map_or(&[], Vec::as_slice)
 }
@@ -423,6 +358,40 @@ fn allowed(rules: &Map<String, Value>) -> Option<Vec<&str>> {
     }
     let values = list(rules, "enum");
     (!values.is_empty()).then(|| values.iter().filter_map(Value::as_str).collect())
+}
+
+fn check_text(rules: &Map<String, Value>, node: &Node, location: &Range<usize>, diags: &mut Diags) {
+    let NodeValue::Text { text, .. } = &node.value else { return };
+    if let Some(values) = allowed(rules) {
+        if !values.contains(&text.as_str()) {
+            let message = format!("`{text}` is not a valid value for this setting");
+            diags.error(location.clone(), message, "unknown", suggest::help(text, values.iter().copied()));
+        }
+        return;
+    }
+    let parse_error = match rules.get("format").and_then(Value::as_str) {
+        Some("size") => units::Size::parse(text).err(),
+        Some("interval") => units::Interval::parse(text).err(),
+        _ => None,
+    };
+    if let Some(error) = parse_error {
+        let (message, help) = error.split_once("; ").unwrap_or((&error, ""));
+        diags.error(location.clone(), message, "here", (!help.is_empty()).then(|| help.to_owned()));
+        return;
+    }
+    if text.is_empty() && rules.get("minLength").and_then(Value::as_u64).is_some_and(|min| min > 0) {
+        diags.error(location.clone(), "this must not be empty", "empty", Some("write a value".into()));
+        return;
+    }
+    let formatted = rules.contains_key("format");
+    if let Some(pattern) = rules.get("pattern").and_then(Value::as_str)
+        && !formatted
+        && let Ok(regex) = regex::Regex::new(pattern)
+        && !regex.is_match(text)
+    {
+        let help = Some(format!("it must match {pattern}"));
+        diags.error(location.clone(), format!("`{text}` has an invalid format"), "invalid format", help);
+    }
 }
 
 fn check_number(rules: &Map<String, Value>, n: f64, location: Range<usize>, diags: &mut Diags) {

@@ -240,8 +240,8 @@ impl BuildContext {
         let mut shape = PipelineFile::default();
         if let Some(root) = root {
             let walker = Validator { files: &files, secrets: &secrets };
-            shape = pipeline_file::PipelineReader { validator: walker, kinds: &kinds }
-                .read(root, folder, &mut diags);
+            shape = pipeline_file::PipelineReader { validator: walker, kinds: &kinds, dir: folder }
+                .read(root, &mut diags);
             examples::add(&shape, &kinds, &mut diags);
         }
         let mut builder = PlanBuilder {
