@@ -4,11 +4,11 @@
 //! * In a container, a port alone is refused, because a published port would lead nowhere. `127.0.0.1:PORT` is accepted
 //!   there, for the other containers of a pod and for host networking. So are the listeners' defaults, which name that address.
 
-use std::borrow::Cow;
 use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::ops::Range;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
@@ -16,8 +16,9 @@ use super::Diags;
 use crate::base::self_container;
 
 /// A listen address as it was written: `8000`, `:8000`, `10.0.0.5:8000`, `[::1]:8000` or `NAME:8000`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(transparent)]
+#[schemars(inline, description = "", extend("type" = ["string", "integer"]))]
 pub struct ListenAddress(String);
 
 /// Why nothing can listen on an address.
@@ -111,18 +112,6 @@ impl<'de> Deserialize<'de> for ListenAddress {
             Value::String(text) => text,
             number => number.to_string(),
         }))
-    }
-}
-
-impl schemars::JsonSchema for ListenAddress {
-    fn schema_name() -> Cow<'static, str> {
-        "ListenAddress".into()
-    }
-    fn inline_schema() -> bool {
-        true
-    }
-    fn json_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
-        schemars::json_schema!({ "type": ["string", "integer"] })
     }
 }
 

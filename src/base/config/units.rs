@@ -8,16 +8,21 @@ use std::time::Duration;
 
 use chrono::{DateTime, Local, NaiveDate, NaiveDateTime, NaiveTime, TimeZone, Utc};
 use ipnet::IpNet;
+use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::base::lexer::local_zone::local_zone;
 
 /// A size in bytes, written `4MiB`, `512KiB`, `1GB`.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash, JsonSchema)]
+#[schemars(inline, with = "String", description = "")]
+#[schemars(extend("format" = "size", "pattern" = r"^[0-9]+(\.[0-9]+)? ?([kKMGT]i?B|B)$"))]
 pub struct Size(pub u64);
 
 /// A duration, written `30s`, `500ms`, `5m`, `24h`, `7d`.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash, JsonSchema)]
+#[schemars(inline, with = "String", description = "")]
+#[schemars(extend("format" = "interval", "pattern" = r"^([0-9]+(\.[0-9]+)? ?(ns|us|µs|ms|s|min|m|h|d|w) ?)+$"))]
 pub struct Interval(pub Duration);
 
 const SIZES: &[(&str, u64)] = &[
@@ -308,34 +313,6 @@ impl Serialize for Size {
 impl Serialize for Interval {
     fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
         s.collect_str(self)
-    }
-}
-
-impl schemars::JsonSchema for Size {
-    fn schema_name() -> std::borrow::Cow<'static, str> {
-        "Size".into()
-    }
-    fn inline_schema() -> bool {
-        true
-    }
-    fn json_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
-        schemars::json_schema!({
-            "type": "string", "format": "size", "pattern": r"^[0-9]+(\.[0-9]+)? ?([kKMGT]i?B|B)$",
-        })
-    }
-}
-
-impl schemars::JsonSchema for Interval {
-    fn schema_name() -> std::borrow::Cow<'static, str> {
-        "Interval".into()
-    }
-    fn inline_schema() -> bool {
-        true
-    }
-    fn json_schema(_: &mut schemars::SchemaGenerator) -> schemars::Schema {
-        schemars::json_schema!({
-            "type": "string", "format": "interval", "pattern": r"^([0-9]+(\.[0-9]+)? ?(ns|us|µs|ms|s|min|m|h|d|w) ?)+$",
-        })
     }
 }
 
