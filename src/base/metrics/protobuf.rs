@@ -42,12 +42,13 @@ struct ProtoMetric {
     histogram: Option<ProtoHistogram>,
 }
 
+/// Remote write has the same message.
 #[derive(Clone, PartialEq, prost::Message)]
-struct ProtoLabel {
+pub(super) struct ProtoLabel {
     #[prost(string, tag = "1")]
-    name: String,
+    pub name: String,
     #[prost(string, tag = "2")]
-    value: String,
+    pub value: String,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -9,6 +9,7 @@ use std::collections::HashSet;
 use prost::Message as _;
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::protobuf::ProtoLabel;
 use super::{Histogram, MetricFamily, MetricLabel, MetricType, MetricValue, MetricsSnapshot, Series};
 use crate::base::event::Nanos;
 
@@ -29,17 +30,9 @@ struct WriteRequest {
 #[derive(Clone, PartialEq, prost::Message)]
 struct TimeSeries {
     #[prost(message, repeated, tag = "1")]
-    labels: Vec<RemoteLabel>,
+    labels: Vec<ProtoLabel>,
     #[prost(message, repeated, tag = "2")]
     samples: Vec<RemoteSample>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct RemoteLabel {
-    #[prost(string, tag = "1")]
-    name: String,
-    #[prost(string, tag = "2")]
-    value: String,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -146,11 +139,11 @@ impl WriteRequestBuilder<'_> {
         value: f64,
         stale: bool,
     ) {
-        let pair = |name: &str, value: String| RemoteLabel { name: name.to_owned(), value };
+        let pair = |name: &str, value: String| ProtoLabel { name: name.to_owned(), value };
         let is_missing = |label: &&MetricLabel| !series.labels.iter().any(|own| own.name == label.name);
         let all = series.labels.iter().chain(self.external.iter().filter(is_missing));
         // A label with an empty value counts as absent.
-        let mut labels: Vec<RemoteLabel> =
+        let mut labels: Vec<ProtoLabel> =
             all.filter(|label| !label.value.is_empty()).map(|l| pair(&l.name, l.value.to_string())).collect();
         labels.push(pair("__name__", format!("{name}{suffix}")));
         labels.extend(bound.map(|bound| pair("le", super::text_format::format_bound(bound))));
