@@ -249,6 +249,7 @@ impl ResolvedSelection {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnmatchedTarget {
     /// No deployment matches.
+    #[error("no deployment '{target}'; {}", advice(suggestions))]
     NotFound {
         /// The target as given.
         target: String,
@@ -256,8 +257,10 @@ pub enum UnmatchedTarget {
         suggestions: Vec<(String, String)>,
     },
     /// A condition on the labels of pods is no selector.
+    #[error("invalid selector '{0}'; {SELECTOR_HELP}")]
     InvalidSelector(String),
     /// A prefix of more than one id.
+    #[error("'{target}' is a prefix of {} ids: {}", names.len(), names[..names.len().min(5)].join(", "))]
     Ambiguous {
         /// The target as given.
         target: String,
@@ -266,29 +269,12 @@ pub enum UnmatchedTarget {
     },
 }
 
-impl fmt::Display for UnmatchedTarget {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            UnmatchedTarget::NotFound { target, suggestions } => {
-                write!(f, "no deployment '{target}'")?;
-                if suggestions.is_empty() {
-                    return f.write_str("; `mcpp list` shows the available deployments");
-                }
-                let names =
-                    suggestions.iter().map(|(name, state)| format!("'{}' ({state})", name.escape_debug()));
-                write!(f, "; did you mean {}?", names.collect::<Vec<_>>().join(" or "))
-            }
-            UnmatchedTarget::InvalidSelector(text) => write!(f, "invalid selector '{text}'; {SELECTOR_HELP}"),
-            UnmatchedTarget::Ambiguous { target, names } => {
-                write!(
-                    f,
-                    "'{target}' is a prefix of {} ids: {}",
-                    names.len(),
-                    names[..names.len().min(5)].join(", ")
-                )
-            }
-        }
+fn advice(suggestions: &[(String, String)]) -> String {
+    if suggestions.is_empty() {
+        return "`mcpp list` shows the available deployments".to_owned();
     }
+    let names = suggestions.iter().map(|(name, state)| format!("'{}' ({state})", name.escape_debug()));
+    format!("did you mean {}?", names.collect::<Vec<_>>().join(" or "))
 }
 
 impl Selection {
