@@ -88,6 +88,11 @@ pub struct Problem {
 }
 
 impl Problem {
+    fn new(kind: ProblemKind, time: Nanos, text: String, stderr: String) -> Problem {
+        let seen = Occurrences { count: 1, latest: (time, text) };
+        Problem { kind, is_listing: false, first: time, seen, stderr, discovery_exits: Vec::new() }
+    }
+
     /// Whether a healthy start may have it, before the client tries again in another way.
     pub fn may_precede_success(&self) -> bool {
         self.kind == ProblemKind::Challenge || !self.discovery_exits.is_empty()
@@ -171,19 +176,8 @@ impl Starts {
             _ => describe(line, kind, &method),
         };
         let key = format!("{method} {}", cause_key(&text));
-        let seen = Occurrences { count: 1, latest: (line.time, text) };
-        let stderr = line.whole_text("mcpp.stderr");
-        self.add_problem(
-            key,
-            Problem {
-                kind,
-                is_listing: method == "tools/list",
-                first: line.time,
-                seen,
-                stderr,
-                discovery_exits: Vec::new(),
-            },
-        );
+        let problem = Problem::new(kind, line.time, text, line.whole_text("mcpp.stderr"));
+        self.add_problem(key, Problem { is_listing: method == "tools/list", ..problem });
     }
 
     /// A server that crashes at every start exits there too, and some clients do not start it again.
@@ -192,25 +186,14 @@ impl Starts {
         let text = describe_exit(line.number("process.exit.code").map(|code| code as u8), &stderr);
         let key = format!("server/discover {}", cause_key(&text));
 
-        let problem = Problem {
-            kind: ProblemKind::Exit,
-            is_listing: false,
-            first: line.time,
-            seen: Occurrences { count: 1, latest: (line.time, text) },
-            stderr,
-            discovery_exits: vec![line.time],
-        };
-        self.add_problem(key, problem);
+        let problem = Problem::new(ProblemKind::Exit, line.time, text, stderr);
+        self.add_problem(key, Problem { discovery_exits: vec![line.time], ..problem });
     }
 
     /// Adds a failed start that no relay has logged.
     pub fn add_failure(&mut self, kind: ProblemKind, time: Nanos, text: String, stderr: String) {
         let key = format!(" {}", cause_key(&text));
-        let seen = Occurrences { count: 1, latest: (time, text) };
-        self.add_problem(
-            key,
-            Problem { kind, is_listing: false, first: time, seen, stderr, discovery_exits: Vec::new() },
-        );
+        self.add_problem(key, Problem::new(kind, time, text, stderr));
     }
 
     /// Adds a complete handshake that no relay has logged.
