@@ -118,7 +118,7 @@ impl Series {
 }
 
 /// Name and value of a label.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct MetricLabel {
     /// Letters, digits and `_`.
     pub name: Arc<str>,
@@ -140,6 +140,21 @@ pub enum MetricValue {
     Number(f64),
     /// A histogram value.
     Histogram(Histogram),
+}
+
+impl MetricValue {
+    /// Its samples in formats without histograms: the ending of the name, a bucket's bound, and the number.
+    pub fn to_samples(&self) -> Vec<(&'static str, Option<f64>, f64)> {
+        match self {
+            MetricValue::Number(number) => vec![("", None, *number)],
+            MetricValue::Histogram(histogram) => {
+                let buckets =
+                    histogram.buckets().map(|(bound, count)| ("_bucket", Some(bound), count as f64));
+                let totals = [("_sum", None, histogram.sum()), ("_count", None, histogram.count() as f64)];
+                buckets.chain(totals).collect()
+            }
+        }
+    }
 }
 
 /// A sample event that contributed to a series.

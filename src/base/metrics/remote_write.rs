@@ -7,10 +7,9 @@
 use std::collections::HashSet;
 
 use prost::Message as _;
-use xxhash_rust::xxh3::xxh3_64;
 
 use super::protobuf::ProtoLabel;
-use super::{Histogram, MetricFamily, MetricLabel, MetricType, MetricValue, MetricsSnapshot, Series};
+use super::{MetricFamily, MetricLabel, MetricType, MetricsSnapshot, Series};
 use crate::base::event::Nanos;
 
 /// Maximum series per request, the same as in Prometheus.
@@ -71,27 +70,17 @@ pub fn encode(
     for family in &current.families {
         writer.add_metadata(family);
         for series in &family.series {
-            present.insert(series_key(family, series));
+            present.insert((&family.name, &series.labels));
             writer.series(family, series, false);
         }
     }
     for family in &previous.families {
-        for series in family.series.iter().filter(|series| !present.contains(&series_key(family, series))) {
+        for series in family.series.iter().filter(|series| !present.contains(&(&family.name, &series.labels)))
+        {
             writer.series(family, series, true);
         }
     }
     writer.finish()
-}
-
-fn series_key(family: &MetricFamily, series: &Series) -> u64 {
-    let mut text = family.name.as_bytes().to_vec();
-    for label in &series.labels {
-        for part in [&label.name, &label.value] {
-            text.extend_from_slice(&part.len().to_le_bytes());
-            text.extend_from_slice(part.as_bytes());
-        }
-    }
-    xxh3_64(&text)
 }
 
 struct WriteRequestBuilder<'a> {
@@ -116,39 +105,22 @@ impl WriteRequestBuilder<'_> {
     }
 
     fn series(&mut self, family: &MetricFamily, series: &Series, stale: bool) {
-        match &series.value {
-            MetricValue::Number(value) => self.sample(&family.name, "", series, None, *value, stale),
-            MetricValue::Histogram(histogram) => self.histogram(&family.name, histogram, series, stale),
+        for (suffix, bound, value) in series.value.to_samples() {
+            let value = if stale { f64::from_bits(STALE) } else { value };
+            self.sample(format!("{}{suffix}", family.name), series, bound, value);
         }
     }
 
-    fn histogram(&mut self, name: &str, histogram: &Histogram, series: &Series, stale: bool) {
-        for (bound, count) in histogram.buckets() {
-            self.sample(name, "_bucket", series, Some(bound), count as f64, stale);
-        }
-        self.sample(name, "_sum", series, None, histogram.sum(), stale);
-        self.sample(name, "_count", series, None, histogram.count() as f64, stale);
-    }
-
-    fn sample(
-        &mut self,
-        name: &str,
-        suffix: &str,
-        series: &Series,
-        bound: Option<f64>,
-        value: f64,
-        stale: bool,
-    ) {
+    fn sample(&mut self, name: String, series: &Series, bound: Option<f64>, value: f64) {
         let pair = |name: &str, value: String| ProtoLabel { name: name.to_owned(), value };
         let is_missing = |label: &&MetricLabel| !series.labels.iter().any(|own| own.name == label.name);
         let all = series.labels.iter().chain(self.external.iter().filter(is_missing));
         // A label with an empty value counts as absent.
         let mut labels: Vec<ProtoLabel> =
             all.filter(|label| !label.value.is_empty()).map(|l| pair(&l.name, l.value.to_string())).collect();
-        labels.push(pair("__name__", format!("{name}{suffix}")));
+        labels.push(pair("__name__", name));
         labels.extend(bound.map(|bound| pair("le", super::text_format::format_bound(bound))));
         labels.sort_by(|a, b| a.name.cmp(&b.name));
-        let value = if stale { f64::from_bits(STALE) } else { value };
         self.request
             .timeseries
             .push(TimeSeries { labels, samples: vec![RemoteSample { value, timestamp: self.timestamp }] });
@@ -172,6 +144,7 @@ impl WriteRequestBuilder<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::metrics::{Histogram, MetricValue};
 
     fn snapshot(series: &[(&str, MetricValue)]) -> MetricsSnapshot {
         let kind = if matches!(series[0].1, MetricValue::Number(_)) {

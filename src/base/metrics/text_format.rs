@@ -3,11 +3,7 @@
 //! * Both write bucket bounds identically (`le="1.0"`), so switching formats creates no new series.
 //! * Only OpenMetrics has exemplars, one per series.
 
-use std::io::Write as _;
-
-use super::{
-    Exemplar, Histogram, MetricFamily, MetricLabel, MetricType, MetricValue, MetricsSnapshot, Series,
-};
+use super::{Exemplar, MetricFamily, MetricLabel, MetricType, MetricsSnapshot, Series};
 use crate::base::event::NO_TIME;
 
 /// The OpenMetrics limit on the combined length of an exemplar's label names and values.
@@ -15,120 +11,64 @@ const EXEMPLAR_MAX: usize = 128;
 
 /// Encodes a snapshot in the Prometheus text format 0.0.4.
 pub fn text(snapshot: &MetricsSnapshot) -> Vec<u8> {
-    TextWriter { out: Vec::new(), open_metrics: false }.encode(snapshot)
+    encode(snapshot, false).into_bytes()
 }
 
 /// Encodes a snapshot in the OpenMetrics text format 1.0.0.
 pub fn open_metrics(snapshot: &MetricsSnapshot) -> Vec<u8> {
-    let mut out = TextWriter { out: Vec::new(), open_metrics: true }.encode(snapshot);
-    out.extend_from_slice(b"# EOF\n");
+    (encode(snapshot, true) + "# EOF\n").into_bytes()
+}
+
+fn encode(snapshot: &MetricsSnapshot, open_metrics: bool) -> String {
+    let mut out = String::new();
+    for family in snapshot.families.iter().filter(|family| !family.series.is_empty()) {
+        write_header(family, open_metrics, &mut out);
+        for series in &family.series {
+            write_series(family, series, open_metrics, &mut out);
+        }
+    }
     out
 }
 
-struct TextWriter {
-    out: Vec<u8>,
-    open_metrics: bool,
+fn write_header(family: &MetricFamily, open_metrics: bool, out: &mut String) {
+    // OpenMetrics metadata uses the family name, without the sample suffix.
+    let name: &str = match family.kind {
+        MetricType::Counter if open_metrics => family.name.strip_suffix("_total").unwrap_or(&family.name),
+        _ => &family.name,
+    };
+    *out += &format!("# HELP {name} {}\n", escape(&family.help, open_metrics));
+    *out += &format!("# TYPE {name} {}\n", family.kind.as_str());
+    if open_metrics && !family.unit.is_empty() {
+        *out += &format!("# UNIT {name} {}\n", family.unit);
+    }
 }
 
-impl TextWriter {
-    fn encode(mut self, snapshot: &MetricsSnapshot) -> Vec<u8> {
-        for family in snapshot.families.iter().filter(|family| !family.series.is_empty()) {
-            self.header(family);
-            let mut labels = Vec::new();
-            for series in &family.series {
-                labels.clear();
-                write_labels(&series.labels, &mut labels);
-                self.series(family, series, &labels);
-            }
+fn write_series(family: &MetricFamily, series: &Series, open_metrics: bool, out: &mut String) {
+    let labels = format_labels(&series.labels);
+    let is_counter = family.kind == MetricType::Counter;
+    let mut exemplar = series.exemplar.as_ref().filter(|exemplar| open_metrics && fits(exemplar));
+    for (suffix, bound, value) in series.value.to_samples() {
+        out.extend([&*family.name, suffix]);
+        match (labels.as_str(), bound.map(format_bound)) {
+            ("", None) => {}
+            ("", Some(bound)) => out.extend(["{le=\"", bound.as_str(), "\"}"]),
+            (labels, None) => out.extend(["{", labels, "}"]),
+            (labels, Some(bound)) => out.extend(["{", labels, ",le=\"", bound.as_str(), "\"}"]),
         }
-        self.out
+        out.extend([" ", format_number(value).as_str()]);
+        if let Some(exemplar) = exemplar.take_if(|one| bound.map_or(is_counter, |bound| one.value <= bound)) {
+            write_exemplar(exemplar, out);
+        }
+        out.push('\n');
     }
+}
 
-    fn header(&mut self, family: &MetricFamily) {
-        // OpenMetrics metadata uses the family name, without the sample suffix.
-        let name = match family.kind {
-            MetricType::Counter if self.open_metrics => {
-                family.name.strip_suffix("_total").unwrap_or(&family.name)
-            }
-            _ => &family.name,
-        };
-        let mut line = |keyword: &str, text: &str, quotes: bool| {
-            for part in ["# ", keyword, " ", name, " "] {
-                self.out.extend_from_slice(part.as_bytes());
-            }
-            escape(text, quotes, &mut self.out);
-            self.out.push(b'\n');
-        };
-        line("HELP", &family.help, self.open_metrics);
-        line("TYPE", family.kind.as_str(), false);
-        if self.open_metrics && !family.unit.is_empty() {
-            line("UNIT", family.unit, false);
-        }
-    }
-
-    fn series(&mut self, family: &MetricFamily, series: &Series, labels: &[u8]) {
-        let exemplar = series.exemplar.as_ref().filter(|exemplar| self.open_metrics && fits(exemplar));
-        match &series.value {
-            MetricValue::Number(number) => {
-                self.sample(&family.name, "", labels, None, *number);
-                if let Some(exemplar) = exemplar.filter(|_| family.kind == MetricType::Counter) {
-                    self.exemplar(exemplar);
-                }
-                self.out.push(b'\n');
-            }
-            MetricValue::Histogram(histogram) => self.histogram(&family.name, histogram, labels, exemplar),
-        }
-    }
-
-    fn histogram(
-        &mut self,
-        name: &str,
-        histogram: &Histogram,
-        labels: &[u8],
-        mut exemplar: Option<&Exemplar>,
-    ) {
-        for (bound, count) in histogram.buckets() {
-            self.sample(name, "_bucket", labels, Some(bound), count as f64);
-            if let Some(exemplar) = exemplar.take_if(|exemplar| exemplar.value <= bound) {
-                self.exemplar(exemplar);
-            }
-            self.out.push(b'\n');
-        }
-        for (suffix, number) in [("_sum", histogram.sum()), ("_count", histogram.count() as f64)] {
-            self.sample(name, suffix, labels, None, number);
-            self.out.push(b'\n');
-        }
-    }
-
-    /// Writes a sample without the trailing newline.
-    fn sample(&mut self, name: &str, suffix: &str, labels: &[u8], bound: Option<f64>, value: f64) {
-        self.out.extend_from_slice(name.as_bytes());
-        self.out.extend_from_slice(suffix.as_bytes());
-        if !labels.is_empty() || bound.is_some() {
-            self.out.push(b'{');
-            self.out.extend_from_slice(labels);
-            if let Some(bound) = bound {
-                self.out.extend_from_slice(if labels.is_empty() { b"le=\"" } else { b",le=\"" });
-                write_bound(bound, &mut self.out);
-                self.out.push(b'"');
-            }
-            self.out.push(b'}');
-        }
-        self.out.push(b' ');
-        write_number(value, &mut self.out);
-    }
-
-    fn exemplar(&mut self, exemplar: &Exemplar) {
-        self.out.extend_from_slice(b" # {");
-        write_labels(&exemplar.labels, &mut self.out);
-        self.out.extend_from_slice(b"} ");
-        write_number(exemplar.value, &mut self.out);
-        if exemplar.time != NO_TIME {
-            // Milliseconds are enough to find an event.
-            let ms = exemplar.time.div_euclid(1_000_000);
-            write!(self.out, " {}.{:03}", ms.div_euclid(1000), ms.rem_euclid(1000))
-                .expect("writing to a Vec cannot fail");
-        }
+fn write_exemplar(exemplar: &Exemplar, out: &mut String) {
+    *out += &format!(" # {{{}}} {}", format_labels(&exemplar.labels), format_number(exemplar.value));
+    if exemplar.time != NO_TIME {
+        // Milliseconds are enough to find an event.
+        let ms = exemplar.time.div_euclid(1_000_000);
+        *out += &format!(" {}.{:03}", ms.div_euclid(1000), ms.rem_euclid(1000));
     }
 }
 
@@ -139,53 +79,26 @@ fn fits(exemplar: &Exemplar) -> bool {
 }
 
 /// `a="1",b="2"`.
-fn write_labels(labels: &[MetricLabel], out: &mut Vec<u8>) {
-    for (at, label) in labels.iter().enumerate() {
-        if at > 0 {
-            out.push(b',');
-        }
-        out.extend_from_slice(label.name.as_bytes());
-        out.extend_from_slice(b"=\"");
-        escape(&label.value, true, out);
-        out.push(b'"');
-    }
+fn format_labels(labels: &[MetricLabel]) -> String {
+    let pairs = labels.iter().map(|label| format!("{}=\"{}\"", label.name, escape(&label.value, true)));
+    Vec::from_iter(pairs).join(",")
 }
 
-fn escape(text: &str, quotes: bool, out: &mut Vec<u8>) {
-    for byte in text.bytes() {
-        match byte {
-            b'\\' => out.extend_from_slice(b"\\\\"),
-            b'\n' => out.extend_from_slice(b"\\n"),
-            b'"' if quotes => out.extend_from_slice(b"\\\""),
-            other => out.push(other),
-        }
-    }
+fn escape(text: &str, quotes: bool) -> String {
+    let text = text.replace('\\', "\\\\").replace('\n', "\\n");
+    if quotes { text.replace('"', "\\\"") } else { text }
 }
 
-/// Formats a bucket bound, identically for all formats.
+/// Formats a bucket bound, identically for all formats. Finite bounds always have a decimal point.
 pub fn format_bound(bound: f64) -> String {
-    let mut out = Vec::new();
-    write_bound(bound, &mut out);
-    String::from_utf8(out).expect("numbers are ASCII")
+    format_number(bound) + if bound.is_finite() && bound.fract() == 0.0 { ".0" } else { "" }
 }
 
-/// Writes a bucket bound. Finite bounds always have a decimal point.
-fn write_bound(bound: f64, out: &mut Vec<u8>) {
-    write_number(bound, out);
-    if bound.is_finite() && bound.fract() == 0.0 {
-        out.extend_from_slice(b".0");
+fn format_number(number: f64) -> String {
+    match number {
+        f64::INFINITY => "+Inf".to_owned(),
+        f64::NEG_INFINITY => "-Inf".to_owned(),
+        // The addition turns -0 into 0.
+        _ => (number + 0.0).to_string(),
     }
-}
-
-fn write_number(number: f64, out: &mut Vec<u8>) {
-    let written = if number.is_nan() {
-        out.write_all(b"NaN")
-    } else if number.is_infinite() {
-        out.write_all(if number > 0.0 { b"+Inf" } else { b"-Inf" })
-    } else if number.fract() == 0.0 && number.abs() < 1e15 {
-        write!(out, "{}", number as i64)
-    } else {
-        write!(out, "{number}")
-    };
-    written.expect("writing to a Vec cannot fail");
 }
