@@ -380,7 +380,7 @@ pub const fn lookup(name: &str) -> &'static MetricInfo {
     while list < lists.len() {
         let mut at = 0;
         while at < lists[list].len() {
-            if is_same(lists[list][at].name.as_bytes(), name.as_bytes()) {
+            if lists[list][at].name.eq_ignore_ascii_case(name) {
                 return &lists[list][at];
             }
             at += 1;
@@ -388,13 +388,4 @@ pub const fn lookup(name: &str) -> &'static MetricInfo {
         list += 1;
     }
     panic!("this metric is not in the catalogue")
-}
-
-/// Slice equality for const contexts.
-const fn is_same(a: &[u8], b: &[u8]) -> bool {
-    let mut at = 0;
-    while at < a.len() && at < b.len() && a[at] == b[at] {
-        at += 1;
-    }
-    at == a.len() && at == b.len()
 }

@@ -35,9 +35,9 @@ struct ProtoMetric {
     #[prost(message, repeated, tag = "1")]
     label: Vec<ProtoLabel>,
     #[prost(message, optional, tag = "2")]
-    gauge: Option<ProtoGauge>,
+    gauge: Option<ProtoNumber>,
     #[prost(message, optional, tag = "3")]
-    counter: Option<ProtoCounter>,
+    counter: Option<ProtoNumber>,
     #[prost(message, optional, tag = "7")]
     histogram: Option<ProtoHistogram>,
 }
@@ -51,14 +51,9 @@ pub(super) struct ProtoLabel {
     pub value: String,
 }
 
+/// A counter, or without an exemplar a gauge.
 #[derive(Clone, PartialEq, prost::Message)]
-struct ProtoGauge {
-    #[prost(double, tag = "1")]
-    value: f64,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct ProtoCounter {
+struct ProtoNumber {
     #[prost(double, tag = "1")]
     value: f64,
     #[prost(message, optional, tag = "2")]
@@ -130,9 +125,9 @@ fn proto_family(family: &MetricFamily) -> ProtoFamily {
         let mut metric = ProtoMetric { label: proto_labels(&series.labels), ..ProtoMetric::default() };
         match &series.value {
             MetricValue::Number(value) if family.kind == MetricType::Counter => {
-                metric.counter = Some(ProtoCounter { value: *value, exemplar });
+                metric.counter = Some(ProtoNumber { value: *value, exemplar });
             }
-            MetricValue::Number(value) => metric.gauge = Some(ProtoGauge { value: *value }),
+            MetricValue::Number(value) => metric.gauge = Some(ProtoNumber { value: *value, exemplar: None }),
             MetricValue::Histogram(histogram) => {
                 metric.histogram = Some(proto_histogram(histogram, exemplar))
             }
