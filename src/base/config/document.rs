@@ -160,24 +160,20 @@ fn build_tree(text: &str, normalized: &str, offsets: OffsetMap, diags: &mut Diag
 
 /// Maps the YAML crate's character offsets to global byte offsets.
 struct OffsetMap {
-    /// Byte offset of each character; `None` for ASCII text.
-    bytes: Option<Vec<usize>>,
+    /// Byte offset of each character.
+    bytes: Vec<usize>,
     len: usize,
     base: usize,
 }
 
 impl OffsetMap {
     fn new(text: &str, base: usize) -> OffsetMap {
-        let bytes = (!text.is_ascii()).then(|| text.char_indices().map(|(at, _)| at).collect());
+        let bytes = text.char_indices().map(|(at, _)| at).collect();
         OffsetMap { bytes, len: text.len(), base }
     }
 
     fn at(&self, character: usize) -> usize {
-        let byte = match &self.bytes {
-            Some(bytes) => bytes.get(character).copied().unwrap_or(self.len),
-            None => character.min(self.len),
-        };
-        self.base + byte
+        self.base + self.bytes.get(character).copied().unwrap_or(self.len)
     }
 }
 

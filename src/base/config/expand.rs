@@ -74,9 +74,6 @@ impl Secrets {
 
     /// Masks quoted substrings of a value, because error messages quote the offending part.
     fn mask_quoted(&self, text: &str) -> String {
-        if self.values.is_empty() {
-            return text.to_owned();
-        }
         let mut out = String::with_capacity(text.len());
         let mut rest = text;
         while let Some(at) = rest.find(['`', '\'', '"']) {

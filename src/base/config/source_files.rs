@@ -75,10 +75,7 @@ impl SourceFiles {
 impl SourceFile {
     /// Line and column of an offset.
     pub fn line_column(&self, offset: usize) -> LineColumn {
-        let mut at = offset.saturating_sub(self.start).min(self.text.len());
-        while !self.text.is_char_boundary(at) {
-            at -= 1;
-        }
+        let at = self.text.floor_char_boundary(offset.saturating_sub(self.start));
         let before = &self.text[..at];
         let line_start = before.rfind('\n').map_or(0, |n| n + 1);
         LineColumn {

@@ -42,13 +42,7 @@ fn load(given: &Settings<'_>, diags: &mut Diags) -> Option<CertifiedKey> {
     let mut report = |key: &str, why: String| {
         diags.error(given.range_at(&[key]), why, "this", None);
     };
-    let mut file = |key: &str, path: &str| match given.read_file(path) {
-        Ok(bytes) => Some(bytes),
-        Err(why) => {
-            report(key, why);
-            None
-        }
-    };
+    let mut file = |key: &str, path: &str| given.read_file(path).map_err(|why| report(key, why)).ok();
     let (certificate, key) = (file("certificate", &tls.certificate), file("key", &tls.key));
     let (certificate, key) = (certificate?, key?);
     let chain = parse_certificates(&certificate).map_err(|why| report("certificate", why)).ok()?;

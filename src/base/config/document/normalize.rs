@@ -77,9 +77,6 @@ fn scalars_without_escapes(text: &str, offsets: &OffsetMap) -> Result<Vec<Range<
 }
 
 fn apply(text: &str, edits: &TextEdits, base: usize) -> (String, OffsetMap) {
-    if edits.is_empty() {
-        return (text.to_owned(), OffsetMap::new(text, base));
-    }
     let (mut edited, mut bytes, mut resume) = (String::new(), Vec::new(), 0);
     for (at, character) in text.char_indices() {
         if let Some((removed, replacement)) = edits.get(&at) {
@@ -92,5 +89,5 @@ fn apply(text: &str, edits: &TextEdits, base: usize) -> (String, OffsetMap) {
             bytes.push(at);
         }
     }
-    (edited, OffsetMap { bytes: Some(bytes), len: text.len(), base })
+    (edited, OffsetMap { bytes, len: text.len(), base })
 }
