@@ -76,7 +76,8 @@ pub fn repair(text: &[u8]) -> Option<Vec<u8>> {
         if in_string && byte == b'\\' {
             let end = match json::escape(text, at) {
                 Some(end) => end,
-                None if is_surrogate(rest) => {
+                // Half of a surrogate pair.
+                None if json::utf16_unit(text, at).is_some() => {
                     out.extend_from_slice(b"\\ufffd");
                     at += b"\\udce9".len();
                     continue;
@@ -106,11 +107,6 @@ pub fn repair(text: &[u8]) -> Option<Vec<u8>> {
         at += 1;
     }
     Some(out)
-}
-
-fn is_surrogate(escape: &[u8]) -> bool {
-    matches!(escape, [b'\\', b'u', b'd' | b'D', b'8' | b'9' | b'a'..=b'f' | b'A'..=b'F', a, b, ..]
-        if a.is_ascii_hexdigit() && b.is_ascii_hexdigit())
 }
 
 #[cfg(test)]

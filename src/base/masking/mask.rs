@@ -9,7 +9,7 @@
 use std::ops::Range;
 
 use crate::base::event::escape::unescape_into;
-use crate::base::lexer::ansi;
+use crate::base::lexer::{ansi, json};
 
 use super::json_layout::{self, JsonLayout, JsonPlace, JsonScalar, ScalarKind};
 use super::secret_patterns::{SecretHint, SecretPatterns, in_json_number};
@@ -135,22 +135,11 @@ fn has_escapes(text: &[u8]) -> bool {
 
 /// Length of the escape at a backslash; 1 if it is not a valid escape.
 fn escape_len(text: &[u8], at: usize) -> usize {
-    let unit = |at: usize| {
-        let digits = text.get(at..at + 6)?;
-        let hex = digits.starts_with(b"\\u") && digits[2..].iter().all(u8::is_ascii_hexdigit);
-        hex.then(|| digits[2..4].to_ascii_lowercase())
-    };
-    match text.get(at + 1) {
-        Some(b'n' | b't' | b'r' | b'"' | b'\\' | b'/' | b'b' | b'f') => 2,
-        Some(b'u') => match unit(at) {
-            None => 1,
-            Some(high) if matches!(&*high, [b'd', b'8'..=b'9' | b'a'..=b'b']) => match unit(at + 6) {
-                Some(low) if matches!(&*low, [b'd', b'c'..=b'f']) => 12,
-                _ => 6,
-            },
-            Some(_) => 6,
-        },
-        _ => 1,
+    match json::escape(text, at) {
+        Some(end) => end - at,
+        // Half of a surrogate pair.
+        None if json::utf16_unit(text, at).is_some() => 6,
+        None => 1,
     }
 }
 
