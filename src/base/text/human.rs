@@ -145,7 +145,7 @@ impl Human {
                 }
                 _ => (None, 0),
             };
-            let Some(value) = value.filter(|_| contains(row.raw, pair.key)) else {
+            let Some(value) = value.filter(|_| row.raw.contains(pair.key)) else {
                 self.write_field(batch, row, pair, "", out);
                 continue;
             };
@@ -326,20 +326,14 @@ fn sanitize_label(name: &str) -> Cow<'_, str> {
     Cow::Owned(clean(start.as_bytes(), true).replace('\n', "␤"))
 }
 
-#[inline(always)]
-fn contains(whole: Span, part: Span) -> bool {
-    let (start, end) = (whole.start(), whole.start() + whole.len());
-    whole.is_side() == part.is_side() && start <= part.start() && part.start() + part.len() <= end
-}
-
 /// Whether a field was extracted from the message: the log format supplied its name, and the message contains its
 /// value.
 fn is_from_message(batch: &Batch, row: &Row, pair: &RecordField) -> bool {
-    if contains(row.raw, pair.key) {
+    if row.raw.contains(pair.key) {
         return false;
     }
     match pair.value {
-        Cell::Text(value) => contains(row.message, value),
+        Cell::Text(value) => row.message.contains(value),
         Cell::Int(number) => {
             let words = batch.text.stored(row.message).split(|byte| !byte.is_ascii_digit());
             let number = number.to_string();
@@ -390,7 +384,7 @@ fn is_service_metadata(batch: &Batch, row: &Row, pair: &RecordField) -> bool {
     let root = key.split(|byte| *byte == b'.').next().unwrap_or(key);
     NAMES.contains(&root)
         && (root != key || matches!(pair.value, Cell::Json(_)))
-        && !contains(row.raw, pair.key)
+        && !row.raw.contains(pair.key)
 }
 
 /// The fields of a relay's call line that are shown. Most others repeat the summary, or are the same on every line.

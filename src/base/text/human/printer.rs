@@ -1,6 +1,6 @@
 //! Renders drafts as indented, wrapped lines with time, name and level.
 
-use chrono::{Datelike, FixedOffset, Local, NaiveDate, Offset, SecondsFormat, TimeZone};
+use chrono::{Local, Offset, SecondsFormat, TimeZone};
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 use crate::base::event::time_resolution::DefaultZone;
@@ -47,13 +47,7 @@ struct TextArea {
     first: usize,
     indent: usize,
     /// Terminal width.
-    width: Option<usize>,
-}
-
-/// Formats a time as RFC 3339 with nanoseconds, in at most 35 columns.
-fn full_time(time: Nanos, offset: i32) -> String {
-    let zone = FixedOffset::east_opt(offset).unwrap_or(FixedOffset::east_opt(0).expect("0 is an offset"));
-    zone.timestamp_nanos(time).to_rfc3339_opts(SecondsFormat::Nanos, offset == 0)
+    width: usize,
 }
 
 impl Printer {
@@ -113,7 +107,7 @@ impl Printer {
             _ => columns,
         };
         match width {
-            Some(_) => self.write_text(
+            Some(width) => self.write_text(
                 &String::from_utf8_lossy(draft.text),
                 &TextArea { first: columns, indent, width },
                 out,
@@ -141,7 +135,9 @@ impl Printer {
         let seconds = time.div_euclid(SECOND);
         let offset = self.offset(seconds);
         if self.full_times {
-            let text = full_time(time, offset);
+            // It has at most 35 columns.
+            let text =
+                DefaultZone::Fixed(offset).show(time).to_rfc3339_opts(SecondsFormat::Nanos, offset == 0);
             styled(out, self.colour, &[2], text.as_bytes());
             pad(out, columns - text.len().min(columns - 1));
             return columns;
@@ -150,17 +146,12 @@ impl Printer {
         let (day, second) = (local.div_euclid(DAY), local.rem_euclid(DAY));
         if self.day != Some(day) {
             self.day = Some(day);
-            let date = NaiveDate::from_num_days_from_ce_opt((day + 719_163) as i32).unwrap_or_default();
-            let zone = match (self.zone, offset / 60) {
-                (DisplayZone::Utc, _) => "UTC".to_owned(),
-                (_, minutes) => format!(
-                    "{}{:02}:{:02}",
-                    if minutes < 0 { '-' } else { '+' },
-                    minutes.abs() / 60,
-                    minutes.abs() % 60
-                ),
+            let format = if self.zone == DisplayZone::Utc {
+                "── %F %a UTC ──"
+            } else {
+                "── %F %a %:z ──"
             };
-            let line = format!("── {date} {} {zone} ──", date.weekday());
+            let line = DefaultZone::Fixed(offset).show(time).format(format).to_string();
             styled(out, self.colour, &[2], line.as_bytes());
             out.push(b'\n');
         }
@@ -200,7 +191,7 @@ impl Printer {
         }
     }
 
-    /// Appends styled text, indenting continuation lines and wrapping if there is a width.
+    /// Appends styled text, wrapping it and indenting continuation lines.
     fn write_text(&self, text: &str, area: &TextArea, out: &mut Vec<u8>) {
         let mut style = mark::PLAIN;
         for (number, line) in text.split('\n').enumerate() {
@@ -208,11 +199,10 @@ impl Printer {
                 self.next_line(style, if line.is_empty() { 0 } else { area.indent }, out);
             }
             let start = if number == 0 { area.first } else { area.indent };
-            match area.width {
-                Some(width) if start + line.width() >= width => {
-                    self.write_wrapped(line, start, area, &mut style, out)
-                }
-                _ => self.write_segment(line, &mut style, out),
+            if start + line.width() >= area.width {
+                self.write_wrapped(line, start, area, &mut style, out);
+            } else {
+                self.write_segment(line, &mut style, out);
             }
         }
         self.set_style(mark::PLAIN, &mut style, out);
@@ -231,10 +221,9 @@ impl Printer {
     }
 
     fn write_wrapped(&self, line: &str, start: usize, area: &TextArea, style: &mut u8, out: &mut Vec<u8>) {
-        let width = area.width.unwrap_or(usize::MAX);
         let (mut rest, mut start) = (line, start);
         loop {
-            let space = width.saturating_sub(start).max(1);
+            let space = area.width.saturating_sub(start).max(1);
             let cut = wrap_offset(rest, space);
             let (fitting, overflow) = rest.split_at(cut);
             self.write_segment(fitting, style, out);

@@ -12,9 +12,10 @@ use rustc_hash::FxHashMap;
 use std::collections::HashSet;
 use std::hash::{BuildHasher, BuildHasherDefault};
 
-use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
+use unicode_width::UnicodeWidthStr;
 
 use super::label;
+use super::table::{end_of, start_of};
 use crate::base::event::template_of;
 use crate::base::sorting::SharedSort as _;
 
@@ -236,14 +237,7 @@ fn with_suffix(base: &str, separator: char, end: &str) -> String {
     if base.width() <= available {
         return format!("{base}{separator}{end}");
     }
-    let mut text = String::new();
-    for c in base.chars() {
-        if text.width() + c.width().unwrap_or(0) > available {
-            break;
-        }
-        text.push(c);
-    }
-    format!("{text}…{end}")
+    format!("{}…{end}", start_of(base, available))
 }
 
 /// Shortens a name to [`MAX_WIDTH`] columns by eliding the middle.
@@ -257,12 +251,6 @@ fn elide_middle(base: &str) -> String {
 
 fn elide_start(text: &str) -> String {
     if text.width() <= MAX_WIDTH { text.to_owned() } else { format!("…{}", end_of(text, MAX_WIDTH - 1)) }
-}
-
-/// The longest suffix that fits in `columns`.
-fn end_of(text: &str, columns: usize) -> &str {
-    let starts = text.char_indices().rev().map(|(at, _)| &text[at..]);
-    starts.take_while(|end| end.width() <= columns).last().unwrap_or("")
 }
 
 /// The last `parts` components of a path, without format and compression extensions.

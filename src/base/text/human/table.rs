@@ -170,19 +170,19 @@ pub fn truncate_middle(text: &str, width: usize) -> String {
         return text.to_owned();
     }
     let keep = width.saturating_sub(1);
-    let take = |chars: &mut dyn Iterator<Item = char>, max_width: usize| {
-        let mut taken = String::new();
-        for c in chars {
-            if taken.width() + c.to_string().width() > max_width {
-                break;
-            }
-            taken.push(c);
-        }
-        taken
-    };
-    let start = take(&mut text.chars(), keep / 2);
-    let end: String = take(&mut text.chars().rev(), keep - keep / 2).chars().rev().collect();
-    format!("{start}…{end}")
+    format!("{}…{}", start_of(text, keep / 2), end_of(text, keep - keep / 2))
+}
+
+/// The longest prefix that fits in `columns`.
+pub(super) fn start_of(text: &str, columns: usize) -> &str {
+    let starts = text.char_indices().map(|(at, c)| &text[..at + c.len_utf8()]);
+    starts.take_while(|start| start.width() <= columns).last().unwrap_or("")
+}
+
+/// The longest suffix that fits in `columns`.
+pub(super) fn end_of(text: &str, columns: usize) -> &str {
+    let ends = text.char_indices().rev().map(|(at, _)| &text[at..]);
+    ends.take_while(|end| end.width() <= columns).last().unwrap_or("")
 }
 
 /// Breaks a line at spaces to fit `width`, and indents the continuation lines. A longer word stays whole, and
