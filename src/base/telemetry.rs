@@ -257,11 +257,6 @@ impl BranchCounters {
 pub struct Counter(AtomicU64);
 
 impl Counter {
-    /// A counter at 0.
-    pub const fn new() -> Counter {
-        Counter(AtomicU64::new(0))
-    }
-
     /// Adds `n`.
     pub fn add(&self, n: u64) {
         if n > 0 {

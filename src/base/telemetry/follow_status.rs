@@ -144,16 +144,10 @@ impl FollowStatus {
 
     /// Records that lines of a deployment were just read.
     pub fn record_read(&self, name: &str) {
-        let last = &mut self.lock().last;
-        match last {
-            Some((known, at)) => {
-                if known != name {
-                    name.clone_into(known);
-                }
-                *at = Instant::now();
-            }
-            None => *last = Some((name.to_owned(), Instant::now())),
-        }
+        let mut state = self.lock();
+        let mut known = state.last.take().map(|(known, _)| known).unwrap_or_default();
+        name.clone_into(&mut known);
+        state.last = Some((known, Instant::now()));
     }
 
     /// The deployment whose lines were read last, and when.

@@ -170,18 +170,8 @@ impl SinkHealth {
     /// Records a failure. Returns `true` if the sink was healthy before.
     pub fn record_failure(&self, reason: &str) -> bool {
         let mut failure = lock(&self.failure);
-        match &mut *failure {
-            Some(failing) => {
-                if failing.reason != reason {
-                    reason.clone_into(&mut failing.reason);
-                }
-                false
-            }
-            None => {
-                *failure = Some(Failing { since: Instant::now(), reason: reason.to_owned() });
-                true
-            }
-        }
+        let since = failure.as_ref().map_or_else(Instant::now, |failing| failing.since);
+        failure.replace(Failing { since, reason: reason.to_owned() }).is_none()
     }
 
     /// Records a success. Returns the length of the outage, if the sink was failing.

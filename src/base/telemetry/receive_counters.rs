@@ -1,9 +1,11 @@
 //! Process-wide counters for sources that receive events over HTTP.
 
+use std::sync::LazyLock;
+
 use super::Counter;
 
 /// Request counters, summed over all sources.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct ReceiveCounters {
     /// Requests received.
     pub requests: Counter,
@@ -24,13 +26,4 @@ pub struct ReceiveCounters {
 }
 
 /// The counters of this process.
-pub static RECEIVE: ReceiveCounters = ReceiveCounters {
-    requests: Counter::new(),
-    events: Counter::new(),
-    not_json: Counter::new(),
-    busy: Counter::new(),
-    too_large: Counter::new(),
-    unauthorized: Counter::new(),
-    unreadable: Counter::new(),
-    unacknowledged: Counter::new(),
-};
+pub static RECEIVE: LazyLock<ReceiveCounters> = LazyLock::new(ReceiveCounters::default);
