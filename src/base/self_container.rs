@@ -1,7 +1,9 @@
 //! Identifies this process's own container, so that mcpp never reads its own output, nor listens where no client can connect.
 
 use std::path::Path;
-use std::sync::OnceLock;
+use std::sync::LazyLock;
+
+use crate::base::event::is_container_id;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct SelfContainer {
@@ -26,7 +28,7 @@ impl SelfContainer {
         // The container engine mounts the hostname file from `…/containers/ID/hostname`.
         let mounts = mounts.lines().filter(|line| line.contains("/hostname "));
         let mut words = mounts.chain(cgroup.lines()).flat_map(|line| line.split(['/', ' ', '-', '.']));
-        let id = words.find(|word| is_full_id(word)).map(str::to_owned);
+        let id = words.find(|word| is_container_id(word)).map(str::to_owned);
         let hostname = hostname.trim();
         let is_id = inside && hostname.len() == 12 && hostname.bytes().all(|b| b.is_ascii_hexdigit());
         SelfContainer { id, hostname: is_id.then(|| hostname.to_owned()) }
@@ -40,28 +42,21 @@ impl SelfContainer {
     }
 }
 
-fn is_full_id(text: &str) -> bool {
-    text.len() == 64 && text.bytes().all(|b| b.is_ascii_hexdigit())
-}
-
 /// Whether the root directory is that of a container. A virtual machine that was made from one has the mark too.
 pub fn has_engine_mark() -> bool {
     ["/.dockerenv", "/run/.containerenv"].iter().any(|path| Path::new(path).exists())
 }
 
-fn own() -> &'static SelfContainer {
-    static OWN: OnceLock<SelfContainer> = OnceLock::new();
-    OWN.get_or_init(SelfContainer::detect)
-}
+static OWN: LazyLock<SelfContainer> = LazyLock::new(SelfContainer::detect);
 
 /// Whether a container engine or Kubernetes runs this process. Unlike [`has_engine_mark`], it needs evidence that no image carries.
 pub fn is_contained() -> bool {
-    own().id.is_some() || std::env::var_os("KUBERNETES_SERVICE_HOST").is_some()
+    OWN.id.is_some() || std::env::var_os("KUBERNETES_SERVICE_HOST").is_some()
 }
 
 /// Whether a full id belongs to this process's container.
 pub fn is_own(id: &str) -> bool {
-    own().matches(id)
+    OWN.matches(id)
 }
 
 #[cfg(test)]

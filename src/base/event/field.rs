@@ -9,7 +9,7 @@
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::fmt;
-use std::sync::{OnceLock, RwLock};
+use std::sync::{LazyLock, RwLock};
 
 /// The type of a field's values.
 #[derive(
@@ -323,10 +323,7 @@ struct CustomNames {
     indexes: HashMap<&'static str, usize>,
 }
 
-fn custom_names() -> &'static RwLock<CustomNames> {
-    static NAMES: OnceLock<RwLock<CustomNames>> = OnceLock::new();
-    NAMES.get_or_init(RwLock::default)
-}
+static CUSTOM_NAMES: LazyLock<RwLock<CustomNames>> = LazyLock::new(RwLock::default);
 
 impl Field {
     /// Interns a field name. Use it only for names from the configuration, never for names from log lines.
@@ -334,7 +331,7 @@ impl Field {
         if let Some(at) = KNOWN.iter().position(|known| known.name == name) {
             return Field { number: at as u32, lookup: FieldLookup::Plain };
         }
-        let CustomNames { names, indexes } = &mut *custom_names().write().unwrap_or_else(|e| e.into_inner());
+        let CustomNames { names, indexes } = &mut *CUSTOM_NAMES.write().unwrap_or_else(|e| e.into_inner());
         let at = indexes.get(name).copied().unwrap_or_else(|| {
             // Leaking is fine: plans are few and live as long as the process.
             let name: &str = name.to_owned().leak();
@@ -397,7 +394,7 @@ impl Field {
                     let at = self.number() - KNOWN.len();
                     if at >= copy.len() {
                         copy.extend(
-                            &custom_names().read().unwrap_or_else(|e| e.into_inner()).names[copy.len()..],
+                            &CUSTOM_NAMES.read().unwrap_or_else(|e| e.into_inner()).names[copy.len()..],
                         );
                     }
                     copy[at]

@@ -14,14 +14,12 @@
 use chrono::{DateTime, Datelike, LocalResult, Offset, TimeZone};
 use serde::{Deserialize, Serialize};
 
-use crate::base::event::{Batch, NO_TIME, Nanos, Row, SECOND};
+use crate::base::event::{Batch, DAY, MINUTE, NO_TIME, Nanos, Row, SECOND};
 use crate::base::lexer::date_order::DateOrders;
 use crate::base::lexer::timestamp::{LineTime, NumericDate, midnight};
 use crate::base::lexer::zone_name;
 
-const MINUTE: Nanos = 60 * SECOND;
 const QUARTER: Nanos = 15 * MINUTE;
-const DAY: Nanos = 86_400 * SECOND;
 
 /// Maximum delay of a line used to infer the offset. A larger value mistakes more late UTC lines for another zone; a
 /// smaller one infers nothing on a busy machine.

@@ -8,7 +8,6 @@ use std::fmt::Write as _;
 use std::ops::Range;
 
 use chrono::DateTime;
-use chrono::format::{Item, StrftimeItems};
 
 use crate::base::config::variables::TemplateText;
 use crate::base::event::{Event, Field, Nanos};
@@ -319,13 +318,10 @@ fn parse_date(
     }
     let letter = text[start + 1..].chars().next();
     let end = start + 1 + letter.map_or(0, char::len_utf8);
-    let known = letter.is_some_and(|c| "YmdHjyVGgF".contains(c));
-    let format = &text[start..end];
-    let is_valid = known && !StrftimeItems::new(format).any(|item| matches!(item, Item::Error));
-    if !is_valid {
+    if !letter.is_some_and(|c| "YmdHjyVGgF".contains(c)) {
         return Err((start..end, "unknown date specifier; use one of %Y %m %d %H %j %y %G %V %F".to_owned()));
     }
-    Ok((DatedNamePart::Date(format.to_owned()), end))
+    Ok((DatedNamePart::Date(text[start..end].to_owned()), end))
 }
 
 /// Converts a Filebeat (Joda) date pattern to strftime.
