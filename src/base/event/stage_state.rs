@@ -59,9 +59,7 @@ pub trait StageState: Clone + Send + 'static {
 }
 
 /// Type-erased [`StageState`].
-pub trait DynStageState: Send {
-    /// The concrete state, for downcasting.
-    fn as_any(&mut self) -> &mut dyn Any;
+pub trait DynStageState: Any + Send {
     /// Clones the state.
     fn snapshot(&self) -> Box<dyn DynStageState>;
     /// See [`StageState::pending_keys`].
@@ -75,9 +73,6 @@ pub trait DynStageState: Send {
 }
 
 impl<M: StageState> DynStageState for M {
-    fn as_any(&mut self) -> &mut dyn Any {
-        self
-    }
     fn snapshot(&self) -> Box<dyn DynStageState> {
         Box::new(self.clone())
     }
@@ -98,6 +93,7 @@ pub fn state_text(state: &impl serde::Serialize) -> Box<RawValue> {
 }
 
 /// Downcasts to the state type that the decoder or stage created.
-pub fn downcast_state<M: DynStageState + 'static>(state: &mut dyn DynStageState) -> &mut M {
-    state.as_any().downcast_mut().expect("the lane passes each stage the state it created")
+pub fn downcast_state<M: DynStageState>(state: &mut dyn DynStageState) -> &mut M {
+    let state: &mut dyn Any = state;
+    state.downcast_mut().expect("the lane passes each stage the state it created")
 }

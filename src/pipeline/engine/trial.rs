@@ -1,5 +1,6 @@
 //! Runs a plan's stages over a part of a log, for a source that searches for the parts that it needs.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::hash::BuildHasher;
@@ -68,7 +69,8 @@ impl TrialParser for TrialPlan {
         run.run_quietly(Text::default(), BatchInput::standalone(read_at, FlushReason::EndOfInput))?;
         add_records(&run.batch, true, &mut outline);
 
-        let state = run.states.first_mut()?.as_mut()?.as_any().downcast_ref::<ParseState>()?;
+        let state = run.states.first()?.as_deref()?;
+        let state = (state as &dyn Any).downcast_ref::<ParseState>()?;
         outline.layout = state.unwrap.forms_hash();
         Some(outline)
     }

@@ -5,7 +5,6 @@
 //!
 //! The plan translates hints to stages.
 
-use std::any::Any;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
@@ -135,10 +134,6 @@ impl DynScan for FilebeatHints {
 struct HintsState(Option<(Arc<HintedChain>, Box<dyn DynStageState>)>);
 
 impl DynStageState for HintsState {
-    fn as_any(&mut self) -> &mut dyn Any {
-        self
-    }
-
     fn snapshot(&self) -> Box<dyn DynStageState> {
         Box::new(HintsState(self.0.as_ref().map(|(chain, state)| (chain.clone(), state.snapshot()))))
     }

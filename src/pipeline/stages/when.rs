@@ -8,7 +8,6 @@
 
 mod hidden_rows;
 
-use std::any::Any;
 use std::ops::Range;
 
 use serde_json::Value;
@@ -219,10 +218,6 @@ impl DynScan for When {
 struct WhenState(Vec<Option<Box<dyn DynStageState>>>);
 
 impl DynStageState for WhenState {
-    fn as_any(&mut self) -> &mut dyn Any {
-        self
-    }
-
     fn snapshot(&self) -> Box<dyn DynStageState> {
         Box::new(WhenState(self.0.iter().map(|state| Some(state.as_ref()?.snapshot())).collect()))
     }

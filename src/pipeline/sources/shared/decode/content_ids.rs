@@ -5,7 +5,6 @@
 //! * `parse` gives a multi-line record the position of its last line, which covers all of its text.
 //! * The hash includes the engine time and the origin, which container engines write next to the text.
 
-use std::any::Any;
 use std::sync::Arc;
 
 use serde_json::{Value, json};
@@ -73,9 +72,6 @@ impl DynDecoder for ContentIds {
 }
 
 impl DynStageState for ContentState {
-    fn as_any(&mut self) -> &mut dyn Any {
-        self
-    }
     fn snapshot(&self) -> Box<dyn DynStageState> {
         Box::new(ContentState { decoder: self.decoder.snapshot(), last: self.last })
     }
