@@ -21,20 +21,13 @@ use super::ndjson;
 /// A parsed template.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Template {
-    parts: Vec<TemplatePart>,
+    parts: Vec<TemplatePiece>,
 }
 
 /// A piece of a template.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub enum TemplatePiece<'a> {
-    /// Literal text.
-    Text(&'a str),
-    /// The value of a field.
-    Field(Field),
-}
-
 #[derive(Clone, Debug, PartialEq)]
-enum TemplatePart {
+pub enum TemplatePiece {
+    /// Literal text.
     Text(String),
     /// A field and the byte range of its name in the template.
     Field(Field, Range<usize>),
@@ -75,16 +68,16 @@ impl Template {
             }
             if !literal.is_empty() {
                 source.register_piece(start..brace, parts.len(), &literal);
-                parts.push(TemplatePart::Text(std::mem::take(&mut literal)));
+                parts.push(TemplatePiece::Text(std::mem::take(&mut literal)));
             }
-            parts.push(TemplatePart::Field(Field::named(name), brace + 1..end));
+            parts.push(TemplatePiece::Field(Field::named(name), brace + 1..end));
             at = end + 1;
             start = at;
         }
         literal.push_str(&text[at..]);
         if !literal.is_empty() {
             source.register_piece(start..text.len(), parts.len(), &literal);
-            parts.push(TemplatePart::Text(literal));
+            parts.push(TemplatePiece::Text(literal));
         }
         Ok(Template { parts })
     }
@@ -111,18 +104,15 @@ impl Template {
     }
 
     /// The literals and fields, in order.
-    pub fn pieces(&self) -> impl Iterator<Item = TemplatePiece<'_>> {
-        self.parts.iter().map(|part| match part {
-            TemplatePart::Text(text) => TemplatePiece::Text(text),
-            TemplatePart::Field(field, _) => TemplatePiece::Field(*field),
-        })
+    pub fn pieces(&self) -> &[TemplatePiece] {
+        &self.parts
     }
 
     /// The referenced fields with their byte ranges.
     pub fn fields(&self) -> impl Iterator<Item = (Field, Range<usize>)> {
         self.parts.iter().filter_map(|part| match part {
-            TemplatePart::Field(field, bytes) => Some((*field, bytes.clone())),
-            TemplatePart::Text(_) => None,
+            TemplatePiece::Field(field, bytes) => Some((*field, bytes.clone())),
+            TemplatePiece::Text(_) => None,
         })
     }
 
@@ -130,14 +120,14 @@ impl Template {
     pub fn as_constant(&self) -> Option<&str> {
         match self.parts.as_slice() {
             [] => Some(""),
-            [TemplatePart::Text(text)] => Some(text),
+            [TemplatePiece::Text(text)] => Some(text),
             _ => None,
         }
     }
 
     /// The field, if the template consists of nothing else.
     pub fn as_field(&self) -> Option<Field> {
-        if let [TemplatePart::Field(field, _)] = self.parts.as_slice() { Some(*field) } else { None }
+        if let [TemplatePiece::Field(field, _)] = self.parts.as_slice() { Some(*field) } else { None }
     }
 
     /// Appends an event's line, without a newline.
@@ -158,8 +148,8 @@ impl Template {
     ) {
         for part in &self.parts {
             match part {
-                TemplatePart::Text(text) => out.extend_from_slice(text.as_bytes()),
-                TemplatePart::Field(field, _) => write(event, *field, out),
+                TemplatePiece::Text(text) => out.extend_from_slice(text.as_bytes()),
+                TemplatePiece::Field(field, _) => write(event, *field, out),
             }
         }
     }

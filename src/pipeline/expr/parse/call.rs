@@ -120,11 +120,10 @@ fn template(text: &str, literal: &Range<usize>) -> Result<TermKind, ArgumentErro
         false => literal.clone(),
     };
     let template = Template::parse(text).map_err(|(part, message)| (locate(part), (message, None)))?;
-    let mut ranges = template.fields().map(|(_, part)| locate(part));
-    let kinds = template.pieces().map(|piece| match piece {
+    let kinds = template.pieces().iter().map(|piece| match piece {
         TemplatePiece::Text(text) => TermKind::Literal(LiteralValue::text(text.to_owned())),
-        TemplatePiece::Field(field) => {
-            TermKind::Field(FieldRef::new(field.name(), ranges.next().unwrap_or_default()))
+        TemplatePiece::Field(field, part) => {
+            TermKind::Field(FieldRef::new(field.name(), locate(part.clone())))
         }
     });
     Ok(TermKind::Template(kinds.map(|kind| Term { kind, range: literal.clone() }).collect()))

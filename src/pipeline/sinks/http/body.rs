@@ -189,7 +189,7 @@ impl BodyTemplate {
                         self.pieces.push(BodyPiece::Text(part));
                     }
                 }
-                TemplatePiece::Field(field) => self.pieces.push(BodyPiece::Field(field)),
+                TemplatePiece::Field(field, _) => self.pieces.push(BodyPiece::Field(*field)),
             }
         }
         self.add_json("\"");

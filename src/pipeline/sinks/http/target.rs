@@ -115,9 +115,9 @@ impl<'a> TargetValues<'a> {
         for piece in pattern.template.pieces() {
             match piece {
                 TemplatePiece::Text(text) => write(RenderedPiece::Text(text.as_bytes())),
-                TemplatePiece::Field(field) => match values.get(field.name().as_bytes()) {
+                TemplatePiece::Field(field, _) => match values.get(field.name().as_bytes()) {
                     Some(value) => write(RenderedPiece::Value(value)),
-                    None => write(RenderedPiece::Value(common_value(request, field)?.as_bytes())),
+                    None => write(RenderedPiece::Value(common_value(request, *field)?.as_bytes())),
                 },
             }
         }
