@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use opentelemetry_proto::tonic::collector::logs::v1::ExportLogsServiceRequest;
+use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use reqwest::Method;
 use reqwest::header::{CONTENT_ENCODING, CONTENT_TYPE, TE};
 
@@ -220,7 +221,7 @@ impl Otlp {
     fn transcode(&self, message: Vec<u8>) -> Result<Vec<u8>, String> {
         match (self.protocol, self.signal) {
             (OtlpProtocol::Json, OtlpSignal::Logs) => request::json::<ExportLogsServiceRequest>(&message),
-            (OtlpProtocol::Json, OtlpSignal::Traces) => request::json::<trace_span::TraceExport>(&message),
+            (OtlpProtocol::Json, OtlpSignal::Traces) => request::json::<ExportTraceServiceRequest>(&message),
             _ => Ok(message),
         }
     }

@@ -9,6 +9,7 @@ use std::borrow::Cow;
 use opentelemetry_proto::tonic::common::v1::InstrumentationScope;
 use opentelemetry_proto::tonic::logs::v1::LogRecord;
 use opentelemetry_proto::tonic::resource::v1::Resource;
+use opentelemetry_proto::tonic::trace::v1::Span;
 use prost::Message as _;
 use rustc_hash::FxHashMap;
 use serde_json::{Map, Value as Json};
@@ -20,7 +21,6 @@ use crate::pipeline::sinks::shared::network_sink::{Request, RequestFrame};
 use crate::pipeline::sinks::shared::protobuf::{begin_field, field_len, write_field};
 
 use super::record;
-use super::trace_span::TraceSpan;
 
 /// Appends the first part of a frame header: the resource that `write` encodes, after its length.
 pub fn write_resource(out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u8>)) {
@@ -117,7 +117,7 @@ fn export_key(name: &str) -> &str {
 /// Renders a span frame as JSON for a dead letter, using the export's keys.
 pub fn span_dead_letter_json<'a>(piece: &RequestFrame<'a>) -> Cow<'a, [u8]> {
     let resource = split_header(piece.header).and_then(|(resource, _)| Resource::decode(resource).ok());
-    let Some((resource, span)) = resource.zip(TraceSpan::decode(piece.body).ok()) else {
+    let Some((resource, span)) = resource.zip(Span::decode(piece.body).ok()) else {
         return Cow::Borrowed(b"{}");
     };
     let mut event = Map::new();

@@ -2,6 +2,7 @@ use std::collections::BTreeMap;
 
 use opentelemetry_proto::tonic::common::v1::AnyValue;
 use opentelemetry_proto::tonic::logs::v1::LogRecord;
+use opentelemetry_proto::tonic::trace::v1::{Span, Status};
 use prost::Message as _;
 use serde_json::{Value as Json, json};
 
@@ -242,11 +243,11 @@ fn invalid_settings_fail_validation() {
 }
 
 /// The span of the only event.
-fn span(sample: &TestBatch) -> trace_span::TraceSpan {
+fn span(sample: &TestBatch) -> Span {
     let otlp = read("{ url: 'http://a', compression: none, signal: traces }").unwrap();
     assert!(otlp.accepts(&Event { batch: &sample.batch, index: 0 }));
     let body = otlp.build_body(&request(&*otlp, sample)).unwrap().to_bytes();
-    let mut export = trace_span::TraceExport::decode(&body[..]).unwrap();
+    let mut export = ExportTraceServiceRequest::decode(&body[..]).unwrap();
     export.resource_spans[0].scope_spans[0].spans.remove(0)
 }
 
@@ -266,7 +267,7 @@ fn span_follows_the_semantic_conventions() {
     assert_eq!((found.name.as_str(), found.kind), ("tools/call read_file", 2));
     let end = TIME as u64 + 5;
     assert_eq!((found.start_time_unix_nano, found.end_time_unix_nano), (end - 1_500_001, end));
-    assert_eq!(found.status, Some(trace_span::SpanStatus { message: "slow".to_owned(), code: 2 }));
+    assert_eq!(found.status, Some(Status { message: "slow".to_owned(), code: 2 }));
     // The line has its own trace id.
     assert_eq!(found.trace_id, 0x4bf9_2f35_77b3_4da6_a3ce_929d_0e0e_4736_u128.to_be_bytes());
     assert_eq!(found.parent_span_id, 0x00f0_67aa_0ba9_02b7_u64.to_be_bytes());
