@@ -80,7 +80,7 @@ fn start(
     let (reports, reported) = mpsc::channel();
     let abandon = |_: &StartError| opening::abandon(&shared.branches, stop, &handle);
     let (queues, lanes) = start_lanes(&shared, lane_count).inspect_err(abandon)?;
-    let sinks = start_sinks(&shared, inboxes, &reports, &handle).inspect_err(abandon)?;
+    let sinks = start_sinks(&shared, inboxes, &reports).inspect_err(abandon)?;
 
     let sources = input.sources.len();
     let runners = Vec::from_iter(lanes.iter().map(|(_, runner)| runner.clone() as Arc<dyn InlineLane>));
@@ -197,15 +197,14 @@ fn start_sinks(
     shared: &Arc<EngineState>,
     inboxes: Vec<SinkStart>,
     reports: &Sender<ThreadReport>,
-    handle: &Handle,
 ) -> Result<usize, StartError> {
     let mut started = 0;
     for (at, inbox) in inboxes.into_iter().enumerate() {
         let Some((inbox, storage)) = inbox else { continue };
-        let (shared, reports, handle) = (shared.clone(), reports.clone(), handle.clone());
+        let (shared, reports) = (shared.clone(), reports.clone());
         spawn(&format!("sink-{}", shared.branches[at].name), move || {
             // Always report the sink's exit, even after a panic.
-            let run = || sink_worker::run(&shared, at, inbox, storage, &handle);
+            let run = || sink_worker::run(&shared, at, inbox, storage);
             let ended = catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
                 let reason = format!("panicked: {}", threads::panic_text(&*panic));
                 SinkEnd::Failed(SendError::Refused { destination: shared.branches[at].name.clone(), reason })

@@ -10,7 +10,6 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use futures_util::future::LocalBoxFuture;
-use tokio::runtime::Handle;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};
 
 use crate::base::event::Lease;
@@ -130,13 +129,10 @@ pub(super) fn run(
     at: usize,
     inbox: SinkInbox,
     storage: DeliveryStorage,
-    runtime: &Handle,
 ) -> SinkEnd {
     let name = &shared.branches[at].name;
     match (&shared.branches[at].sink, inbox) {
-        (AnySink::Sink(sink), SinkInbox::Local(messages)) => {
-            run_local(shared, at, sink.as_ref(), messages, runtime)
-        }
+        (AnySink::Sink(sink), SinkInbox::Local(messages)) => run_local(shared, at, sink.as_ref(), messages),
         (AnySink::Sink(sink), SinkInbox::Delivery(inbox)) => {
             run_on_thread(name, Box::pin(deliver_locally(shared, at, sink.as_ref(), inbox, storage)))
         }
@@ -224,7 +220,7 @@ async fn deliver_locally(
             if due > Instant::now() {
                 tokio::time::sleep_until(due.into()).await;
             }
-            if let Err(error) = sink.tick().await {
+            if let Err(error) = sink.tick() {
                 tracing::warn!(sink = %shared.branches[at].name, "{}", error_chain(&error));
             }
         }
@@ -237,7 +233,7 @@ async fn deliver_locally(
         () = destination.closed() => SinkEnd::Closed,
         ended = deliver(shared, at, &destination, inbox, storage) => ended,
     };
-    if let SinkEnd::Done = ended { close(sink).await } else { ended }
+    if let SinkEnd::Done = ended { close(sink) } else { ended }
 }
 
 fn run_local(
@@ -245,9 +241,8 @@ fn run_local(
     at: usize,
     sink: &dyn Sink,
     messages: Receiver<SinkMessage>,
-    runtime: &Handle,
 ) -> SinkEnd {
-    let mut worker = SinkWorker { shared, at, sink, runtime, waiting: Some(Vec::new()) };
+    let mut worker = SinkWorker { shared, at, sink, waiting: Some(Vec::new()) };
     if !shared.sinks[at].wants_watermarks {
         worker.waiting = None;
     }
@@ -273,11 +268,11 @@ fn run_local(
             return ended;
         }
     }
-    runtime.block_on(close(sink))
+    close(sink)
 }
 
-async fn close(sink: &dyn Sink) -> SinkEnd {
-    match sink.close().await {
+fn close(sink: &dyn Sink) -> SinkEnd {
+    match sink.close() {
         Ok(()) => SinkEnd::Done,
         Err(SendError::Closed { .. }) => SinkEnd::Closed,
         Err(error) => SinkEnd::Failed(error),
@@ -288,7 +283,6 @@ struct SinkWorker<'a> {
     shared: &'a Arc<EngineState>,
     at: usize,
     sink: &'a dyn Sink,
-    runtime: &'a Handle,
     /// Chunks received before all initial partitions were known.
     waiting: Option<Vec<PendingChunk>>,
 }
@@ -299,7 +293,7 @@ impl SinkWorker<'_> {
             SinkMessage::Opened(partition) => {
                 let from = ChunkOrigin::new(partition);
                 let empty = Chunk::default();
-                match self.runtime.block_on(self.sink.send(&from, &empty)) {
+                match self.sink.send(&from, &empty) {
                     Ok(_) => Ok(()),
                     Err(SendError::Closed { .. }) => Err(SinkEnd::Closed),
                     Err(error) => Err(SinkEnd::Failed(error)),
@@ -322,7 +316,7 @@ impl SinkWorker<'_> {
     }
 
     fn tick(&mut self) -> Result<(), SinkEnd> {
-        match self.runtime.block_on(self.sink.tick()) {
+        match self.sink.tick() {
             Ok(()) => Ok(()),
             Err(SendError::Closed { .. }) => Err(SinkEnd::Closed),
             Err(error) if self.shared.stopping.giving_up.load(Ordering::Relaxed) => {
@@ -346,7 +340,7 @@ impl SinkWorker<'_> {
         loop {
             let mut dlq_error = None;
             failpoint::point("before-send");
-            let response = self.runtime.block_on(self.sink.send(&from, &chunk));
+            let response = self.sink.send(&from, &chunk);
             failpoint::point("after-send");
             let events = chunk.frames.len() as u64 + chunk.count;
             let retry = match response {

@@ -109,12 +109,7 @@ impl Sink for DryRunSink {
         }
     }
 
-    fn send<'a>(
-        &'a self,
-        _from: &'a ChunkOrigin,
-        chunk: &'a Chunk,
-    ) -> BoxFuture<'a, Result<ChunkResult, SendError>> {
-        let result = self.write(chunk).map(|()| ChunkResult::AllStored).map_err(stdout_error);
-        Box::pin(std::future::ready(result))
+    fn send(&self, _from: &ChunkOrigin, chunk: &Chunk) -> Result<ChunkResult, SendError> {
+        self.write(chunk).map(|()| ChunkResult::AllStored).map_err(stdout_error)
     }
 }

@@ -6,7 +6,7 @@
 use std::sync::Mutex;
 
 use crate::base::config::{Diags, Settings};
-use crate::base::event::{BoxFuture, Event, NO_TIME, OutputStream, Schema};
+use crate::base::event::{Event, NO_TIME, OutputStream, Schema};
 
 use crate::pipeline::sinks::shared::{AnySink, Chunk, ChunkOrigin, ChunkResult, SendError, Sink, SinkKind};
 
@@ -72,32 +72,24 @@ impl Sink for Blackhole {
         chunk.sums[3] += u64::from(row.stream == OutputStream::Stderr);
     }
 
-    fn send<'a>(
-        &'a self,
-        _: &'a ChunkOrigin,
-        chunk: &'a Chunk,
-    ) -> BoxFuture<'a, Result<ChunkResult, SendError>> {
-        Box::pin(async move {
-            let mut sums = self.sums.lock().unwrap_or_else(|e| e.into_inner());
-            sums.events += chunk.count;
-            sums.message_bytes += chunk.sums[0];
-            sums.with_time += chunk.sums[1];
-            sums.stdout += chunk.sums[2];
-            sums.stderr += chunk.sums[3];
-            Ok(ChunkResult::AllStored)
-        })
+    fn send(&self, _: &ChunkOrigin, chunk: &Chunk) -> Result<ChunkResult, SendError> {
+        let mut sums = self.sums.lock().unwrap_or_else(|e| e.into_inner());
+        sums.events += chunk.count;
+        sums.message_bytes += chunk.sums[0];
+        sums.with_time += chunk.sums[1];
+        sums.stdout += chunk.sums[2];
+        sums.stderr += chunk.sums[3];
+        Ok(ChunkResult::AllStored)
     }
 
-    fn close(&self) -> BoxFuture<'_, Result<(), SendError>> {
-        Box::pin(async move {
-            if self.settings.print {
-                let Sums { events, message_bytes, with_time, stdout, stderr } = self.sums();
-                eprintln!(
-                    "events {events} message_bytes {message_bytes} with_time {with_time} stdout {stdout} stderr {stderr}"
-                );
-            }
-            Ok(())
-        })
+    fn close(&self) -> Result<(), SendError> {
+        if self.settings.print {
+            let Sums { events, message_bytes, with_time, stdout, stderr } = self.sums();
+            eprintln!(
+                "events {events} message_bytes {message_bytes} with_time {with_time} stdout {stdout} stderr {stderr}"
+            );
+        }
+        Ok(())
     }
 }
 
@@ -127,10 +119,7 @@ mod tests {
             caught_up: false,
             backlog: None,
         };
-        assert_eq!(
-            crate::pipeline::sinks::shared::test_batch::block_on(sink.send(&from, &chunk)).unwrap(),
-            ChunkResult::AllStored
-        );
+        assert_eq!(sink.send(&from, &chunk).unwrap(), ChunkResult::AllStored);
         let expected = Sums { events: 2, message_bytes: 11, with_time: 1, stdout: 1, stderr: 1 };
         assert_eq!(sink.sums(), expected);
         assert!(chunk.frames.is_empty() && chunk.bytes.is_empty());

@@ -19,7 +19,7 @@ use crate::base::config::{Diags, Settings};
 use crate::base::event::time::to_rfc3339;
 use crate::base::event::time_resolution::DefaultZone;
 use crate::base::event::unix_now;
-use crate::base::event::{BoxFuture, Event, FieldDemand, NO_TIME, Schema};
+use crate::base::event::{Event, FieldDemand, NO_TIME, Schema};
 use crate::base::lexer::controls::escape_bytes;
 use crate::base::text::event_fields::check_time_is_kept;
 use crate::base::text::human::{CallLine, DisplayZone, Human, Printer};
@@ -426,31 +426,23 @@ impl Sink for Console {
         self.path.clone().into_iter().collect()
     }
 
-    fn send<'a>(
-        &'a self,
-        from: &'a ChunkOrigin,
-        chunk: &'a Chunk,
-    ) -> BoxFuture<'a, Result<ChunkResult, SendError>> {
-        Box::pin(async move {
-            let mut state = self.lock();
-            // Unwritten output means this is a retry: the chunk is already merged and only the write failed.
-            if state.renderer.lines.is_written() {
-                let shown = state.add_chunk(self.width(), from, chunk);
-                shown.map_err(|stuck| self.merge_error(state.temp_dir(), stuck))?;
-            }
-            if !state.renderer.lines.is_written() {
-                state.write().map_err(|cause| self.error(cause))?;
-            }
-            Ok(ChunkResult::AllStored)
-        })
+    fn send(&self, from: &ChunkOrigin, chunk: &Chunk) -> Result<ChunkResult, SendError> {
+        let mut state = self.lock();
+        // Unwritten output means this is a retry: the chunk is already merged and only the write failed.
+        if state.renderer.lines.is_written() {
+            let shown = state.add_chunk(self.width(), from, chunk);
+            shown.map_err(|stuck| self.merge_error(state.temp_dir(), stuck))?;
+        }
+        if !state.renderer.lines.is_written() {
+            state.write().map_err(|cause| self.error(cause))?;
+        }
+        Ok(ChunkResult::AllStored)
     }
 
-    fn close(&self) -> BoxFuture<'_, Result<(), SendError>> {
-        Box::pin(async move {
-            let mut state = self.lock();
-            let finished = state.finish(self.width());
-            finished.map_err(|stuck| self.merge_error(state.temp_dir(), stuck))
-        })
+    fn close(&self) -> Result<(), SendError> {
+        let mut state = self.lock();
+        let finished = state.finish(self.width());
+        finished.map_err(|stuck| self.merge_error(state.temp_dir(), stuck))
     }
 
     fn wants_watermarks(&self) -> bool {
@@ -463,12 +455,10 @@ impl Sink for Console {
         view.into_iter().chain(state.merge.next_deadline()).min()
     }
 
-    fn tick(&self) -> BoxFuture<'_, Result<(), SendError>> {
-        Box::pin(async move {
-            let mut state = self.lock();
-            state.poll(self.width());
-            state.write().map_err(|cause| self.error(cause))
-        })
+    fn tick(&self) -> Result<(), SendError> {
+        let mut state = self.lock();
+        state.poll(self.width());
+        state.write().map_err(|cause| self.error(cause))
     }
 }
 

@@ -27,7 +27,7 @@ use serde_json::{Value, json};
 use crate::base::config::canonical_path::Inode;
 use crate::base::config::units::{Interval, Size};
 use crate::base::config::{Diags, Settings};
-use crate::base::event::{BoxFuture, Event, FieldDemand, Schema};
+use crate::base::event::{Event, FieldDemand, Schema};
 use crate::base::lexer::export_line::SEQUENCE_KEY;
 use crate::base::telemetry::failpoint;
 
@@ -617,20 +617,14 @@ impl Sink for FileSink {
         all
     }
 
-    fn send<'a>(
-        &'a self,
-        _: &'a ChunkOrigin,
-        chunk: &'a Chunk,
-    ) -> BoxFuture<'a, Result<ChunkResult, SendError>> {
-        Box::pin(async move {
-            let done = self.store(chunk)?;
-            if done == chunk.frames.len() {
-                return Ok(ChunkResult::AllStored);
-            }
-            let mut results = vec![FrameResult::Stored; done];
-            results.resize(chunk.frames.len(), FrameResult::Busy);
-            Ok(ChunkResult::Each(results))
-        })
+    fn send(&self, _: &ChunkOrigin, chunk: &Chunk) -> Result<ChunkResult, SendError> {
+        let done = self.store(chunk)?;
+        if done == chunk.frames.len() {
+            return Ok(ChunkResult::AllStored);
+        }
+        let mut results = vec![FrameResult::Stored; done];
+        results.resize(chunk.frames.len(), FrameResult::Busy);
+        Ok(ChunkResult::Each(results))
     }
 
     fn next_tick(&self) -> Option<Instant> {
@@ -639,15 +633,13 @@ impl Sink for FileSink {
         has_limit.then(|| Some(self.lock().as_ref()?.retention_due))?
     }
 
-    fn tick(&self) -> BoxFuture<'_, Result<(), SendError>> {
-        Box::pin(std::future::ready(self.apply_retention()))
+    fn tick(&self) -> Result<(), SendError> {
+        self.apply_retention()
     }
 
-    fn close(&self) -> BoxFuture<'_, Result<(), SendError>> {
-        Box::pin(async move {
-            self.wait_for_compressor();
-            self.sync()
-        })
+    fn close(&self) -> Result<(), SendError> {
+        self.wait_for_compressor();
+        self.sync()
     }
 
     fn save(&self) -> Option<Value> {

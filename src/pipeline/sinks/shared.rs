@@ -18,7 +18,6 @@ use serde_json::Value;
 
 use crate::base::config::canonical_path::Inode;
 use crate::base::config::{Diags, Settings};
-use crate::base::event::BoxFuture;
 use crate::base::event::reducer::{AnyAggregate, DynReducer};
 use crate::base::event::{Event, EventId, EventKey, FieldDemand, Lease, NO_TIME, Nanos, Schema};
 use shared_parts::SharedParts;
@@ -378,15 +377,11 @@ pub trait Sink: Send + Sync {
     }
 
     /// Sends a chunk and waits for the result. Called for one chunk at a time, in arrival order.
-    fn send<'a>(
-        &'a self,
-        from: &'a ChunkOrigin,
-        chunk: &'a Chunk,
-    ) -> BoxFuture<'a, Result<ChunkResult, SendError>>;
+    fn send(&self, from: &ChunkOrigin, chunk: &Chunk) -> Result<ChunkResult, SendError>;
 
     /// Flushes buffered data and closes the sink, at the end of the input or at shutdown.
-    fn close(&self) -> BoxFuture<'_, Result<(), SendError>> {
-        Box::pin(std::future::ready(Ok(())))
+    fn close(&self) -> Result<(), SendError> {
+        Ok(())
     }
 
     /// State to restore after a restart. Called *before* the positions of a checkpoint are read.
@@ -442,8 +437,8 @@ pub trait Sink: Send + Sync {
     }
 
     /// Flushes buffered events that are due.
-    fn tick(&self) -> BoxFuture<'_, Result<(), SendError>> {
-        Box::pin(std::future::ready(Ok(())))
+    fn tick(&self) -> Result<(), SendError> {
+        Ok(())
     }
 
     /// Makes it the history of a dashboard, whose lines must keep their engine and the team in this label.

@@ -1,13 +1,12 @@
 //! Records the output of a plan's sinks. The real sinks encode the events, but are never opened.
 
 use std::collections::BTreeMap;
-use std::future::ready;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use serde_json::{Map, Value};
 
 use crate::base::config::{Diags, Settings};
-use crate::base::event::{BoxFuture, Event, Schema};
+use crate::base::event::{Event, Schema};
 use crate::base::metrics::MetricsSnapshot;
 use crate::base::sorting::IntoMap as _;
 use crate::base::text::ndjson;
@@ -91,8 +90,8 @@ impl Sink for CaptureSink {
         self.output.lock().events.push(captured);
     }
 
-    fn send<'a>(&'a self, _: &'a ChunkOrigin, _: &'a Chunk) -> BoxFuture<'a, Result<ChunkResult, SendError>> {
-        Box::pin(ready(Ok(ChunkResult::AllStored)))
+    fn send(&self, _: &ChunkOrigin, _: &Chunk) -> Result<ChunkResult, SendError> {
+        Ok(ChunkResult::AllStored)
     }
 }
 

@@ -179,11 +179,7 @@ impl Sink for RecordingSink {
         Ok(())
     }
 
-    fn send<'a>(
-        &'a self,
-        _: &'a ChunkOrigin,
-        chunk: &'a Chunk,
-    ) -> BoxFuture<'a, Result<ChunkResult, SendError>> {
+    fn send(&self, _: &ChunkOrigin, chunk: &Chunk) -> Result<ChunkResult, SendError> {
         let call = self.calls.fetch_add(1, Ordering::Relaxed);
         let store = |at: usize| {
             let id = chunk.frames[at].id.unwrap().to_string();
@@ -197,18 +193,17 @@ impl Sink for RecordingSink {
             SinkMode::Mixed(_) if at % 2 == 1 && call.is_multiple_of(2) => FrameResult::Busy,
             _ => store(at),
         };
-        let result = match self.mode {
+        match self.mode {
             SinkMode::Down => Err(SendError::Unreachable {
                 destination: "nowhere".to_owned(),
                 cause: std::io::ErrorKind::ConnectionRefused.into(),
             }),
             _ => Ok(ChunkResult::Each((0..chunk.frames.len()).map(frame_result).collect())),
-        };
-        Box::pin(std::future::ready(result))
+        }
     }
 
-    fn close(&self) -> BoxFuture<'_, Result<(), SendError>> {
-        Box::pin(std::future::ready(Ok(())))
+    fn close(&self) -> Result<(), SendError> {
+        Ok(())
     }
 }
 

@@ -5,7 +5,6 @@ use crate::base::config::units::Interval;
 use crate::base::event::unix_now;
 use crate::base::event::{Level, NO_TIME};
 use crate::pipeline::sinks::shared::Backlog;
-use crate::pipeline::sinks::shared::test_batch::block_on;
 use crate::pipeline::sinks::shared::test_batch::{TIME, TestBatch};
 
 /// The bytes written, and the errors to return before writes succeed.
@@ -54,7 +53,7 @@ fn chunk(console: &Console, sample: &TestBatch) -> Chunk {
 }
 
 fn send(console: &Console, partition: usize, frontier: i64, chunk: &Chunk) -> Result<ChunkResult, SendError> {
-    block_on(console.send(
+    console.send(
         &ChunkOrigin {
             partition,
             watermark: frontier,
@@ -65,7 +64,7 @@ fn send(console: &Console, partition: usize, frontier: i64, chunk: &Chunk) -> Re
             backlog: None,
         },
         chunk,
-    ))
+    )
 }
 
 fn batch_from(deployment: &str, times: &[i64]) -> TestBatch {
@@ -88,7 +87,7 @@ fn events_of_two_deployments_are_merged_and_labelled() {
     send(&console, 0, TIME + 3, &first).unwrap();
     assert_eq!(pipe.text(), "");
     send(&console, 1, TIME + 9, &second).unwrap();
-    block_on(console.close()).unwrap();
+    console.close().unwrap();
     assert_eq!(
         pipe.text(),
         "── 2026-01-27 Tue UTC ──\n\
@@ -116,12 +115,12 @@ fn tail_shows_the_last_events_once_then_new_ones() {
         caught_up: true,
         backlog: None,
     };
-    block_on(console.send(&nothing_more, &Chunk::default())).unwrap();
+    console.send(&nothing_more, &Chunk::default()).unwrap();
     assert_eq!(pipe.text(), "3\n4\n");
     let new = chunk(&console, &batch_from("d", &[5]));
     send(&console, 0, TIME + 5, &new).unwrap();
     assert_eq!(pipe.text(), "3\n4\n5\n");
-    block_on(console.close()).unwrap();
+    console.close().unwrap();
     assert_eq!(pipe.text(), "3\n4\n5\n");
 }
 
@@ -152,7 +151,7 @@ fn new_events_do_not_count_towards_tail() {
                     caught_up: false,
                     backlog,
                 };
-                block_on(console.send(&from, &chunk(&console, &sample))).unwrap();
+                console.send(&from, &chunk(&console, &sample)).unwrap();
                 pipe.text()
             };
             assert_eq!(send(0..0, u64::MAX, false), "");
@@ -176,7 +175,7 @@ fn a_tail_is_shown_at_the_end_of_input() {
     let (a, b) = (chunk(&console, &batch_from("a", &[1, 8])), chunk(&console, &batch_from("b", &[2, 7])));
     send(&console, 1, TIME + 7, &b).unwrap();
     send(&console, 0, TIME + 8, &a).unwrap();
-    block_on(console.close()).unwrap();
+    console.close().unwrap();
     assert_eq!(pipe.text(), "7\n8\n");
 }
 

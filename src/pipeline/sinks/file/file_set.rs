@@ -25,7 +25,7 @@ use super::rotated_files::{RotatedFiles, is_older};
 use super::{FileSink, RETENTION_INTERVAL};
 use crate::base::config::canonical_path::ANY_VALUE;
 use crate::base::config::{Diags, Settings};
-use crate::base::event::{BoxFuture, Event, FieldDemand, NO_TIME, SECOND, Schema, unix_now};
+use crate::base::event::{Event, FieldDemand, NO_TIME, SECOND, Schema, unix_now};
 use crate::base::lexer::percent::encode_unless;
 use crate::base::sorting::{IntoMap as _, SharedSort as _};
 use crate::base::text::dated_name::DatedName;
@@ -504,34 +504,28 @@ impl Sink for FileSet {
         true
     }
 
-    fn send<'a>(
-        &'a self,
-        _: &'a ChunkOrigin,
-        chunk: &'a Chunk,
-    ) -> BoxFuture<'a, Result<ChunkResult, SendError>> {
-        Box::pin(async move { self.store(chunk) })
+    fn send(&self, _: &ChunkOrigin, chunk: &Chunk) -> Result<ChunkResult, SendError> {
+        self.store(chunk)
     }
 
     fn next_tick(&self) -> Option<Instant> {
         self.lock().retention_due
     }
 
-    fn tick(&self) -> BoxFuture<'_, Result<(), SendError>> {
+    fn tick(&self) -> Result<(), SendError> {
         let mut state = self.lock();
         let names = state.created.names().clone();
         let failures = Vec::from_iter(names.iter().filter_map(|name| self.maintain(&mut state, name).err()));
         let expired = self.expire(&mut state).map_err(|cause| self.model.error(cause));
 
         state.retention_due = Some(Instant::now() + RETENTION_INTERVAL);
-        Box::pin(std::future::ready(failures.into_iter().next().map_or(expired, Err)))
+        failures.into_iter().next().map_or(expired, Err)
     }
 
-    fn close(&self) -> BoxFuture<'_, Result<(), SendError>> {
-        Box::pin(async {
-            let names = Vec::from_iter(self.lock().recent.keys().cloned());
-            names.iter().for_each(|name| self.lock().close(name));
-            self.sync()
-        })
+    fn close(&self) -> Result<(), SendError> {
+        let names = Vec::from_iter(self.lock().recent.keys().cloned());
+        names.iter().for_each(|name| self.lock().close(name));
+        self.sync()
     }
 
     fn save(&self) -> Option<Value> {

@@ -6,7 +6,6 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::pipeline::sinks::shared::test_batch::TestBatch;
-use crate::pipeline::sinks::shared::test_batch::block_on;
 
 fn sink(dir: &Path, change: impl FnOnce(&mut FileSettings)) -> FileSink {
     let mut settings = serde_json::from_str::<FileSettings>(r#"{ "path": "out/log.ndjson" }"#).unwrap();
@@ -34,7 +33,7 @@ fn chunk(sink: &FileSink, from: u64, to: u64) -> Chunk {
 }
 
 fn send(sink: &FileSink, chunk: &Chunk) -> Result<ChunkResult, SendError> {
-    block_on(sink.send(
+    sink.send(
         &ChunkOrigin {
             partition: 0,
             watermark: 0,
@@ -45,7 +44,7 @@ fn send(sink: &FileSink, chunk: &Chunk) -> Result<ChunkResult, SendError> {
             backlog: None,
         },
         chunk,
-    ))
+    )
 }
 
 /// Every event written, over all rotations, oldest file first.
@@ -123,12 +122,12 @@ fn ids_are_found_across_rotations_since_the_save() {
         for seq in 1..9 {
             send(&first, &chunk(&first, seq, seq + 1)).unwrap();
         }
-        block_on(first.close()).unwrap();
+        first.close().unwrap();
         assert!(rotated_files::list(&directory.path().join("out/log.ndjson")).unwrap().len() > 2);
         let second = sink(directory.path(), small);
         second.open(saved.as_ref()).unwrap();
         send(&second, &chunk(&second, 1, 12)).unwrap();
-        block_on(second.close()).unwrap();
+        second.close().unwrap();
         assert_eq!(written(directory.path()), events(0..12), "gzip {gzip}");
     }
 }
@@ -280,13 +279,13 @@ fn an_idle_sink_expires_its_files_by_the_age_of_their_last_line() {
     sink.open(None).unwrap();
     send(&sink, &chunk(&sink, 0, 3)).unwrap();
     let left_after = |ages: &[(&str, u64)]| {
-        block_on(sink.close()).unwrap();
+        sink.close().unwrap();
         for (suffix, hours) in ages {
             backdate(&dir.path().join(format!("out/log.ndjson{suffix}")), *hours);
         }
         assert!(sink.next_tick().is_some());
-        block_on(sink.tick()).unwrap();
-        block_on(sink.close()).unwrap();
+        sink.tick().unwrap();
+        sink.close().unwrap();
         written(dir.path())
     };
     assert_eq!(left_after(&[(".1.gz", 25), (".2.gz", 23)]), ["event 1", "event 2"]);
@@ -347,7 +346,7 @@ fn an_archive_without_a_manifest_keeps_expiring() {
         let first = with_limit(None);
         first.open(None).unwrap();
         send(&first, &chunk(&first, 0, 5)).unwrap();
-        block_on(first.close()).unwrap();
+        first.close().unwrap();
         fs::remove_file(out.join(".log.ndjson.mcpp-rotated")).unwrap();
         let copies = ["log.ndjson.2025", "log.ndjson.20260115", "log.ndjson.20260116"];
         for name in copies {
@@ -360,7 +359,7 @@ fn an_archive_without_a_manifest_keeps_expiring() {
         saved.as_object_mut().unwrap().remove("inode");
         second.open(Some(&saved).filter(|_| has_checkpoint)).unwrap();
         send(&second, &chunk(&second, 5, 6)).unwrap();
-        block_on(second.close()).unwrap();
+        second.close().unwrap();
 
         let left = ["log.ndjson", copies[0], copies[1], copies[2], "log.ndjson.5.gz", "log.ndjson.9"];
         assert_eq!(names(dir.path()), left, "{format}, checkpoint: {has_checkpoint}");
@@ -489,7 +488,7 @@ proptest! {
             });
             sink.open(saved.as_ref().filter(|_| run.has_checkpoint)).unwrap();
             send(&sink, &chunk(&sink, count, count + 3)).unwrap();
-            block_on(sink.close()).unwrap();
+            sink.close().unwrap();
             saved = sink.save();
             count += 3;
         }

@@ -33,18 +33,16 @@ impl<'a> LocalDestination<'a> {
         self.pipe_closed.notified().await;
     }
 
-    async fn write(&self, request: &Request) -> Result<ChunkResult, SendError> {
+    fn write(&self, request: &Request) -> Result<ChunkResult, SendError> {
         match &request.parts[..] {
-            [part] if part.len() == part.batch.chunk().frames.len() => {
-                self.write_chunk(part.batch.chunk()).await
-            }
-            _ => self.write_chunk(&to_chunk(request)).await,
+            [part] if part.len() == part.batch.chunk().frames.len() => self.write_chunk(part.batch.chunk()),
+            _ => self.write_chunk(&to_chunk(request)),
         }
     }
 
-    async fn write_chunk(&self, chunk: &Chunk) -> Result<ChunkResult, SendError> {
+    fn write_chunk(&self, chunk: &Chunk) -> Result<ChunkResult, SendError> {
         failpoint::point("before-send");
-        let result = self.sink.send(&ChunkOrigin::new(0), chunk).await?;
+        let result = self.sink.send(&ChunkOrigin::new(0), chunk)?;
         failpoint::point("after-send");
 
         if self.counters.spooled.get() > 0 {
@@ -103,7 +101,7 @@ impl NetworkSink for LocalDestination<'_> {
         Box::pin(async move {
             // A write never waits, so a long spool would otherwise keep the queue from taking new batches.
             tokio::task::yield_now().await;
-            match self.write(request).await {
+            match self.write(request) {
                 Ok(ChunkResult::AllStored) => Ok(SinkResponse::AllStored),
                 Ok(ChunkResult::Each(results)) => Ok(SinkResponse::Each { results, after: None }),
                 Err(SendError::Closed { .. }) => {

@@ -116,9 +116,3 @@ impl TestBatch {
         }
     }
 }
-
-/// Runs a future that needs neither I/O nor timers.
-pub fn block_on<T>(future: impl Future<Output = T>) -> T {
-    let runtime = crate::base::net::local_runtime().unwrap();
-    runtime.block_on(future)
-}

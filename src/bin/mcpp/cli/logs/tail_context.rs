@@ -10,7 +10,7 @@ use std::time::Instant;
 use serde_json::Value;
 
 use mcpp::base::config::{Diags, Settings};
-use mcpp::base::event::{BoxFuture, Event, Schema};
+use mcpp::base::event::{Event, Schema};
 use mcpp::pipeline::plan::{Branch, Plan};
 use mcpp::pipeline::sinks::shared::time_merge::FrameRole;
 use mcpp::pipeline::sinks::shared::{
@@ -117,18 +117,14 @@ impl Sink for ContextSink {
         self.sink.open(saved)
     }
 
-    fn send<'a>(
-        &'a self,
-        from: &'a ChunkOrigin,
-        chunk: &'a Chunk,
-    ) -> BoxFuture<'a, Result<ChunkResult, SendError>> {
+    fn send(&self, from: &ChunkOrigin, chunk: &Chunk) -> Result<ChunkResult, SendError> {
         if chunk.frames.is_empty() {
             return self.sink.send(from, chunk);
         }
-        Box::pin(async move { self.sink.send(from, &self.assign_roles(from.partition, chunk)).await })
+        self.sink.send(from, &self.assign_roles(from.partition, chunk))
     }
 
-    fn close(&self) -> BoxFuture<'_, Result<(), SendError>> {
+    fn close(&self) -> Result<(), SendError> {
         self.sink.close()
     }
 
@@ -144,7 +140,7 @@ impl Sink for ContextSink {
         self.sink.next_tick()
     }
 
-    fn tick(&self) -> BoxFuture<'_, Result<(), SendError>> {
+    fn tick(&self) -> Result<(), SendError> {
         self.sink.tick()
     }
 }

@@ -14,7 +14,7 @@ use crate::cli::inputs::InputFlags;
 use crate::cli::inputs::LineFlags;
 use mcpp::base::config::{Diags, Settings};
 use mcpp::base::event::time::to_rfc3339;
-use mcpp::base::event::{BoxFuture, Event, EventKey, SECOND, Schema, unix_now};
+use mcpp::base::event::{Event, EventKey, SECOND, Schema, unix_now};
 use mcpp::base::text::ndjson;
 use mcpp::pipeline::sinks::shared::{AnySink, Chunk, ChunkOrigin, ChunkResult, SendError, Sink};
 use mcpp::pipeline::sources::shared::block_index::IndexCache;
@@ -44,12 +44,12 @@ impl Sink for Recorder {
         Ok(())
     }
 
-    fn send<'a>(&'a self, _: &'a ChunkOrigin, _: &'a Chunk) -> BoxFuture<'a, Result<ChunkResult, SendError>> {
-        Box::pin(async { Ok(ChunkResult::AllStored) })
+    fn send(&self, _: &ChunkOrigin, _: &Chunk) -> Result<ChunkResult, SendError> {
+        Ok(ChunkResult::AllStored)
     }
 
-    fn close(&self) -> BoxFuture<'_, Result<(), SendError>> {
-        Box::pin(async { Ok(()) })
+    fn close(&self) -> Result<(), SendError> {
+        Ok(())
     }
 }
 
