@@ -66,7 +66,7 @@ use external_commits::ExternalCommits;
 use aggregate_state::{AggregateStore, PartitionDelta};
 use checkpointer::{CheckpointError, Checkpointer};
 use save_failure::SaveFailure;
-use sink_worker::{GivingUp, SinkHandle};
+use sink_worker::SinkHandle;
 use stop_schedule::Arrivals;
 
 /// Interval between resume points, and between checkpoints.
@@ -216,7 +216,7 @@ struct Stopping {
     is_requested: AtomicBool,
     arrivals: Arrivals,
     last_retries: OnceLock<LastRetries>,
-    giving_up: GivingUp,
+    giving_up: AtomicBool,
 }
 
 impl Stopping {
@@ -225,7 +225,7 @@ impl Stopping {
             is_requested: AtomicBool::new(false),
             arrivals: Arrivals::default(),
             last_retries: OnceLock::new(),
-            giving_up: GivingUp::new(gives_up_at_once),
+            giving_up: AtomicBool::new(gives_up_at_once),
         }
     }
 }

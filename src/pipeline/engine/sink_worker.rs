@@ -4,7 +4,7 @@
 //! * A rejected event is acked only after its dead letter is written.
 //! * A sink that merges in time order receives no events until it knows all initial partitions.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
@@ -22,7 +22,7 @@ use crate::pipeline::sinks::shared::local_destination::LocalDestination;
 use crate::pipeline::sinks::shared::network_sink::NetworkSink;
 use crate::pipeline::sinks::shared::network_sink::in_flight::ChunkPool;
 use crate::pipeline::sinks::shared::{
-    AnySink, Chunk, ChunkOrigin, ChunkResult, FrameResult, Rejection, SendError, Sink,
+    AnySink, Chunk, ChunkOrigin, ChunkResult, FrameResult, SendError, Sink,
 };
 
 use super::{EngineState, Leftover};
@@ -123,6 +123,12 @@ pub(super) enum SinkEnd {
     Failed(SendError),
 }
 
+impl From<SendError> for SinkEnd {
+    fn from(error: SendError) -> SinkEnd {
+        if let SendError::Closed { .. } = error { SinkEnd::Closed } else { SinkEnd::Failed(error) }
+    }
+}
+
 /// Runs one sink until its channel closes.
 pub(super) fn run(
     shared: &Arc<EngineState>,
@@ -132,7 +138,11 @@ pub(super) fn run(
 ) -> SinkEnd {
     let name = &shared.branches[at].name;
     match (&shared.branches[at].sink, inbox) {
-        (AnySink::Sink(sink), SinkInbox::Local(messages)) => run_local(shared, at, sink.as_ref(), messages),
+        (AnySink::Sink(sink), SinkInbox::Local(messages)) => {
+            let waiting = shared.sinks[at].wants_watermarks.then(Vec::new);
+            let mut worker = SinkWorker { shared, at, sink: sink.as_ref(), waiting };
+            worker.run(messages).err().unwrap_or_else(|| close(sink.as_ref()))
+        }
         (AnySink::Sink(sink), SinkInbox::Delivery(inbox)) => {
             run_on_thread(name, Box::pin(deliver_locally(shared, at, sink.as_ref(), inbox, storage)))
         }
@@ -236,49 +246,11 @@ async fn deliver_locally(
     if let SinkEnd::Done = ended { close(sink) } else { ended }
 }
 
-fn run_local(
-    shared: &Arc<EngineState>,
-    at: usize,
-    sink: &dyn Sink,
-    messages: Receiver<SinkMessage>,
-) -> SinkEnd {
-    let mut worker = SinkWorker { shared, at, sink, waiting: Some(Vec::new()) };
-    if !shared.sinks[at].wants_watermarks {
-        worker.waiting = None;
-    }
-    loop {
-        // A source may search for its start for long, and a merge must not time out before reading begins.
-        let due = sink.next_tick().filter(|_| worker.waiting.is_none());
-        let wait = due.map(|due| due.saturating_duration_since(Instant::now()));
-        let message = match wait {
-            Some(wait) => messages.recv_timeout(wait),
-            None => messages.recv().map_err(|_| RecvTimeoutError::Disconnected),
-        };
-        let result = match message {
-            Ok(message) => worker.handle(message),
-            Err(RecvTimeoutError::Timeout) => worker.tick(),
-            Err(RecvTimeoutError::Disconnected) => break,
-        };
-        if let Err(ended) = result {
-            return ended;
-        }
-    }
-    for pending in worker.waiting.take().unwrap_or_default() {
-        if let Err(ended) = worker.send(pending) {
-            return ended;
-        }
-    }
-    close(sink)
-}
-
 fn close(sink: &dyn Sink) -> SinkEnd {
-    match sink.close() {
-        Ok(()) => SinkEnd::Done,
-        Err(SendError::Closed { .. }) => SinkEnd::Closed,
-        Err(error) => SinkEnd::Failed(error),
-    }
+    sink.close().map_or_else(SinkEnd::from, |()| SinkEnd::Done)
 }
 
+/// Runs a local sink that has no spool.
 struct SinkWorker<'a> {
     shared: &'a Arc<EngineState>,
     at: usize,
@@ -288,31 +260,30 @@ struct SinkWorker<'a> {
 }
 
 impl SinkWorker<'_> {
-    fn handle(&mut self, message: SinkMessage) -> Result<(), SinkEnd> {
-        match message {
-            SinkMessage::Opened(partition) => {
-                let from = ChunkOrigin::new(partition);
-                let empty = Chunk::default();
-                match self.sink.send(&from, &empty) {
-                    Ok(_) => Ok(()),
-                    Err(SendError::Closed { .. }) => Err(SinkEnd::Closed),
-                    Err(error) => Err(SinkEnd::Failed(error)),
+    fn run(&mut self, messages: Receiver<SinkMessage>) -> Result<(), SinkEnd> {
+        loop {
+            // A source may search for its start for long, and a merge must not time out before reading begins.
+            let message = match self.sink.next_tick().filter(|_| self.waiting.is_none()) {
+                Some(due) => messages.recv_timeout(due.saturating_duration_since(Instant::now())),
+                None => messages.recv().map_err(RecvTimeoutError::from),
+            };
+            match message {
+                Ok(SinkMessage::Opened(partition)) => {
+                    self.sink.send(&ChunkOrigin::new(partition), &Chunk::default())?;
                 }
+                Ok(SinkMessage::Ready) => self.send_waiting()?,
+                Ok(SinkMessage::Chunk(pending)) => match &mut self.waiting {
+                    Some(waiting) => waiting.push(*pending),
+                    None => self.send(*pending)?,
+                },
+                Err(RecvTimeoutError::Timeout) => self.tick()?,
+                Err(RecvTimeoutError::Disconnected) => return self.send_waiting(),
             }
-            SinkMessage::Ready => {
-                for pending in self.waiting.take().unwrap_or_default() {
-                    self.send(pending)?;
-                }
-                Ok(())
-            }
-            SinkMessage::Chunk(pending) => match &mut self.waiting {
-                Some(waiting) => {
-                    waiting.push(*pending);
-                    Ok(())
-                }
-                None => self.send(*pending),
-            },
         }
+    }
+
+    fn send_waiting(&mut self) -> Result<(), SinkEnd> {
+        self.waiting.take().into_iter().flatten().try_for_each(|pending| self.send(pending))
     }
 
     fn tick(&mut self) -> Result<(), SinkEnd> {
@@ -335,49 +306,48 @@ impl SinkWorker<'_> {
         let PendingChunk { mut chunk, from, receipt, lease } = pending;
         let counters = &self.shared.counters[self.at];
         let health = &self.shared.health[self.at];
+        let name = &self.shared.branches[self.at].name;
         let mut backoff = INITIAL_BACKOFF;
         let mut logged = false;
         loop {
-            let mut dlq_error = None;
             failpoint::point("before-send");
             let response = self.sink.send(&from, &chunk);
             failpoint::point("after-send");
-            let events = chunk.frames.len() as u64 + chunk.count;
-            let retry = match response {
+            match response {
                 Ok(ChunkResult::AllStored) => {
+                    let events = chunk.frames.len() as u64 + chunk.count;
                     let _moving = counters.update_guard();
                     counters.delivered.add(events);
                     counters.in_flight.sub(events);
-                    None
+                    break;
                 }
-                Ok(ChunkResult::Each(results)) => self.apply_results(&chunk, &results, &mut dlq_error),
+                Ok(ChunkResult::Each(results)) => {
+                    let (retry, dlq_error) = self.apply_results(&chunk, &results);
+                    if retry.is_empty() {
+                        break;
+                    }
+                    chunk = Chunk { groups: chunk.groups.clone(), ..chunk.select(&retry) };
+                    if let Some(error) = dlq_error {
+                        let reason = format!("dead letters cannot be written: {error}");
+                        health.record_failure(&reason);
+                        if self.shared.stopping.giving_up.load(Ordering::Relaxed) {
+                            return Err(SinkEnd::Failed(SendError::Refused {
+                                destination: name.clone(),
+                                reason,
+                            }));
+                        }
+                        if !std::mem::replace(&mut logged, true) {
+                            tracing::error!(sink = %name, "{reason}; sources are paused until the write succeeds");
+                        }
+                    }
+                }
                 Err(SendError::Closed { .. }) => return Err(SinkEnd::Closed),
-                Err(SendError::Refused { reason, .. }) => {
-                    let all = vec![FrameResult::Rejected(Rejection::from_reason(reason)); chunk.frames.len()];
-                    self.apply_results(&chunk, &all, &mut dlq_error)
-                }
-                Err(error @ (SendError::Unreachable { .. } | SendError::Listen { .. })) => {
+                Err(error) => {
                     health.record_failure(&error_chain(&error));
                     if self.shared.stopping.giving_up.load(Ordering::Relaxed) {
                         return Err(SinkEnd::Failed(error));
                     }
-                    tracing::warn!(sink = %self.shared.branches[self.at].name, delay = ?backoff, "{}", error_chain(&error));
-                    Some(None)
-                }
-            };
-            let Some(retry) = retry else { break };
-            if let Some(remaining) = retry {
-                chunk = remaining;
-            }
-            if let Some(error) = dlq_error {
-                let name = &self.shared.branches[self.at].name;
-                let reason = format!("dead letters cannot be written: {error}");
-                health.record_failure(&reason);
-                if self.shared.stopping.giving_up.load(Ordering::Relaxed) {
-                    return Err(SinkEnd::Failed(SendError::Refused { destination: name.clone(), reason }));
-                }
-                if !std::mem::replace(&mut logged, true) {
-                    tracing::error!(sink = %name, "{reason}; sources are paused until the write succeeds");
+                    tracing::warn!(sink = %name, delay = ?backoff, "{}", error_chain(&error));
                 }
             }
             self.pause(backoff);
@@ -392,32 +362,19 @@ impl SinkWorker<'_> {
     }
 
     /// Counts stored events, dead-letters rejected ones, and returns those to retry. A rejected event whose dead letter
-    /// cannot be written is retried too, and the error is stored in `dlq_error`.
-    fn apply_results(
-        &self,
-        chunk: &Chunk,
-        results: &[FrameResult],
-        dlq_error: &mut Option<std::io::Error>,
-    ) -> Option<Option<Chunk>> {
+    /// cannot be written is retried too, and the error is returned.
+    fn apply_results(&self, chunk: &Chunk, results: &[FrameResult]) -> (Vec<usize>, Option<std::io::Error>) {
         let counters = &self.shared.counters[self.at];
         let name = &self.shared.branches[self.at].name;
-        let mut retry = Chunk { groups: chunk.groups.clone(), ..Chunk::default() };
-        for (at, frame) in chunk.frames.iter().enumerate() {
+        let (mut retry, mut dlq_error) = (Vec::new(), None);
+        for at in 0..chunk.frames.len() {
             let counter = match results.get(at).unwrap_or(&FrameResult::Busy) {
                 FrameResult::Stored => Some(&counters.delivered),
                 FrameResult::Rejected(rejection) => {
                     self.shared.health[self.at].record_rejection(&rejection.reason);
-                    match self.shared.write_dead_letter(&DeadLetter::new(
-                        name,
-                        chunk.body(at),
-                        &rejection.reason,
-                    )) {
-                        Ok(()) => Some(&counters.dead_lettered),
-                        Err(error) => {
-                            *dlq_error = Some(error);
-                            None
-                        }
-                    }
+                    let letter = DeadLetter::new(name, chunk.body(at), &rejection.reason);
+                    let written = self.shared.write_dead_letter(&letter);
+                    written.map_err(|error| dlq_error = Some(error)).ok().map(|()| &counters.dead_lettered)
                 }
                 FrameResult::Busy | FrameResult::Retry(_) => None,
             };
@@ -426,13 +383,10 @@ impl SinkWorker<'_> {
                 counter.add(1);
                 counters.in_flight.sub(1);
             } else {
-                retry.bytes.extend_from_slice(chunk.body(at));
-                retry
-                    .frames
-                    .push(crate::pipeline::sinks::shared::Frame { end: retry.bytes.len() as u32, ..*frame });
+                retry.push(at);
             }
         }
-        (!retry.frames.is_empty()).then_some(Some(retry))
+        (retry, dlq_error)
     }
 
     /// Sleeps, returning early if the pipeline gives up.
@@ -446,6 +400,3 @@ impl SinkWorker<'_> {
         }
     }
 }
-
-/// Set at the shutdown deadline to stop sink retries.
-pub(super) type GivingUp = AtomicBool;

@@ -194,6 +194,16 @@ impl Chunk {
         &self.bytes[self.start(frame) + metadata.header_len as usize..metadata.end as usize]
     }
 
+    /// A chunk with the bodies of some frames, and without the groups.
+    pub fn select(&self, frames: &[usize]) -> Chunk {
+        let mut part = Chunk::default();
+        for at in frames {
+            part.bytes.extend_from_slice(self.body(*at));
+            part.frames.push(Frame { end: part.bytes.len() as u32, ..self.frames[*at] });
+        }
+        part
+    }
+
     /// Bytes of memory in use, without spare capacity.
     pub fn memory(&self) -> usize {
         let groups: usize = self.groups.iter().map(|group| size_of::<String>() + group.len()).sum();

@@ -31,7 +31,7 @@ use crate::base::sorting::{IntoMap as _, SharedSort as _};
 use crate::base::text::dated_name::DatedName;
 use crate::base::text::template::check_fields;
 use crate::pipeline::sinks::shared::{
-    Chunk, ChunkOrigin, ChunkResult, Frame, FrameResult, Rejection, SendError, Sink,
+    Chunk, ChunkOrigin, ChunkResult, FrameResult, Rejection, SendError, Sink,
 };
 
 /// The sink keeps this many files open, and at most this fraction of the process's limit.
@@ -285,7 +285,7 @@ impl FileSet {
         let mut results = vec![FrameResult::Busy; chunk.frames.len()];
         let mut failure = None;
         for (name, frames) in by_name {
-            match self.write(&mut state, name, &select(chunk, &frames)) {
+            match self.write(&mut state, name, &chunk.select(&frames)) {
                 Ok(done) => frames[..done].iter().for_each(|at| results[*at] = FrameResult::Stored),
                 Err(SendError::Unreachable { cause, .. })
                     if matches!(cause.kind(), ErrorKind::InvalidFilename | ErrorKind::NotADirectory) =>
@@ -415,16 +415,6 @@ impl FileSet {
         }
         state.created.remove(&ended)
     }
-}
-
-/// A chunk with some frames of another.
-fn select(chunk: &Chunk, frames: &[usize]) -> Chunk {
-    let mut part = Chunk::default();
-    for at in frames {
-        part.bytes.extend_from_slice(chunk.body(*at));
-        part.frames.push(Frame { end: part.bytes.len() as u32, ..chunk.frames[*at] });
-    }
-    part
 }
 
 /// Appends a field's value as one visible part of a path.
