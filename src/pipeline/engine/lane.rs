@@ -443,7 +443,8 @@ impl Lane {
         self.shared.branches.iter().zip(&self.outputs).any(|(branch, out)| {
             match (&branch.sink, &out.payload) {
                 (AnySink::Network(remote), BranchPayload::Sink { chunk }) => {
-                    remote.needs_stable_times() && chunk.frames.iter().any(|frame| frame.order == NO_TIME)
+                    remote.delivery().needs_stable_times
+                        && chunk.frames.iter().any(|frame| frame.order == NO_TIME)
                 }
                 _ => false,
             }

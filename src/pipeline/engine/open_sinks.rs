@@ -118,7 +118,7 @@ fn needs_spool(plan: &Plan, branch: &Branch) -> bool {
         return true;
     }
     match &branch.sink {
-        AnySink::Network(remote) => remote.has_groups() || remote.delivery().fills_requests,
+        AnySink::Network(remote) => remote.delivery().has_groups || remote.delivery().fills_requests,
         AnySink::Sink(sink) => sink.has_groups(),
         AnySink::Metrics(_) | AnySink::Summary(_) => false,
     }

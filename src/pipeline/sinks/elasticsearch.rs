@@ -278,7 +278,7 @@ impl Elasticsearch {
             retry_after = retry_after.max(self.resend_rejected(request, level, &mut results).await?);
         }
         bulk::retry_refusals_of_indices(request.iter_frames().map(|frame| frame.header), &mut results);
-        bulk::combine_results(results, retry_after, self.has_groups(), &bulk.node)
+        bulk::combine_results(results, retry_after, self.delivery().has_groups, &bulk.node)
     }
 
     fn with_id(&self) -> bool {
@@ -293,7 +293,7 @@ impl Elasticsearch {
     ) -> Result<BulkResult, RequestError> {
         let allowed = || request.iter_frames().filter(|piece| !refused.contains_key(piece.header));
         let count = allowed().count();
-        if count == 0 && !self.has_groups() {
+        if count == 0 && !self.delivery().has_groups {
             return Err(RequestError::Denied { reason: refused.values().cloned().collect() });
         }
 
@@ -477,23 +477,17 @@ impl NetworkSink for Elasticsearch {
         chunk.end_frame_with(&event, Some(id), head, 0);
     }
 
-    /// An id is unique only within an index, whose name may have the date.
-    fn needs_stable_times(&self) -> bool {
-        true
-    }
-
     fn delivery(&self) -> DeliveryOptions {
         // Larger requests are slower on the server and no more efficient.
         DeliveryOptions {
             events: 5_000,
             bytes: 5 << 20,
             timeout: Duration::from_secs(60),
+            has_groups: self.index.template.has_dates() || self.index.template.fields().next().is_some(),
+            // An id is unique only within an index, whose name may have the date.
+            needs_stable_times: true,
             ..DeliveryOptions::default()
         }
-    }
-
-    fn has_groups(&self) -> bool {
-        self.index.template.has_dates() || self.index.template.fields().next().is_some()
     }
 
     fn group_name(&self, _group: &str, piece: &RequestFrame<'_>) -> Option<String> {

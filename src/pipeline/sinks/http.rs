@@ -498,23 +498,21 @@ impl NetworkSink for HttpSink {
     }
 
     fn delivery(&self) -> DeliveryOptions {
+        let options = DeliveryOptions {
+            has_groups: !self.fields.is_empty(),
+            // A table's key usually has the time beside the id.
+            needs_stable_times: self.body.as_ref().is_none_or(BodyTemplate::has_time)
+                || self.fields.contains(&Field::TIMESTAMP),
+            ..DeliveryOptions::default()
+        };
         match self.format {
             // Compensate for single-event requests with more concurrency.
-            BodyFormat::Event => DeliveryOptions { events: 1, in_flight: 16, ..DeliveryOptions::default() },
+            BodyFormat::Event => DeliveryOptions { events: 1, in_flight: 16, ..options },
             _ => DeliveryOptions {
                 envelope_bytes: self.envelope.as_ref().map_or(0, RequestEnvelope::size),
-                ..DeliveryOptions::default()
+                ..options
             },
         }
-    }
-
-    fn has_groups(&self) -> bool {
-        !self.fields.is_empty()
-    }
-
-    /// A table's key usually has the time beside the id.
-    fn needs_stable_times(&self) -> bool {
-        self.body.as_ref().is_none_or(BodyTemplate::has_time) || self.fields.contains(&Field::TIMESTAMP)
     }
 
     fn build_body(&self, request: &Request) -> Result<RequestBody, String> {

@@ -341,14 +341,15 @@ impl KafkaSink {
         let records = records(request.iter_frames(), |id| producer.is_overtaken(id))?;
         if !self.transactional {
             let results = producer.send(records).await?;
-            let response = KafkaSink::combine_results(producer, request, &results, self.has_groups());
+            let response =
+                KafkaSink::combine_results(producer, request, &results, self.delivery().has_groups);
             return Ok((results, response));
         }
         let mut state = session.transaction.lock().await;
         let results = transaction::send(producer, &mut state, records).await?;
         let response = match transaction::root_cause(&results) {
             None => Ok(SinkResponse::AllStored),
-            Some(cause) if self.has_groups() && topic_failure(producer, cause).is_some() => {
+            Some(cause) if self.delivery().has_groups && topic_failure(producer, cause).is_some() => {
                 send_by_topic(producer, &mut state, request, cause).await
             }
             Some(cause) => {
@@ -552,24 +553,6 @@ fn record<'p>(
 }
 
 impl NetworkSink for KafkaSink {
-    /// librdkafka's error codes tell a record's faults from a topic's.
-    fn rejects_only_content(&self) -> bool {
-        true
-    }
-
-    /// librdkafka reports a result for each record.
-    fn needs_strict_order(&self) -> bool {
-        true
-    }
-
-    fn may_have_poison_events(&self) -> bool {
-        false
-    }
-
-    fn has_groups(&self) -> bool {
-        self.topic.as_constant().is_none()
-    }
-
     fn group_name(&self, _group: &str, frame: &RequestFrame<'_>) -> Option<String> {
         Some(display_topic(self.retry_group(frame)))
     }
@@ -624,6 +607,12 @@ impl NetworkSink for KafkaSink {
             timeout: Duration::from_secs(60),
             // librdkafka takes up to a second to get its producer id and to find a new topic. That is no slow broker.
             spill_after: Duration::from_secs(4),
+            has_groups: self.topic.as_constant().is_none(),
+            // librdkafka reports a result for each record.
+            may_have_poison_events: false,
+            // librdkafka's error codes tell a record's faults from a topic's.
+            rejects_only_content: true,
+            needs_strict_order: true,
             ..DeliveryOptions::default()
         }
     }

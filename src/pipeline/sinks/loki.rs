@@ -329,20 +329,14 @@ impl NetworkSink for Loki {
             bytes: 1 << 20,
             in_flight: 1,
             linger: Duration::from_millis(100),
+            has_groups: self.tenant.as_ref().is_some_and(|tenant| tenant.as_constant().is_none()),
+            needs_stable_times: true,
             ..DeliveryOptions::default()
         }
     }
 
-    fn needs_stable_times(&self) -> bool {
-        true
-    }
-
     fn group_name(&self, group: &str, _piece: &RequestFrame<'_>) -> Option<String> {
         Some(format!("tenant {group}"))
-    }
-
-    fn has_groups(&self) -> bool {
-        self.tenant.as_ref().is_some_and(|tenant| tenant.as_constant().is_none())
     }
 
     fn preview(&self, group: &str, _frame: &RequestFrame<'_>) -> Result<Vec<(&'static str, String)>, String> {

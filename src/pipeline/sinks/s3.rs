@@ -175,30 +175,18 @@ impl NetworkSink for S3 {
             linger: Duration::from_secs(60),
             timeout: Duration::from_secs(120),
             fills_requests: true,
+            // A policy may deny some prefixes.
+            has_groups: self.prefix.fields().next().is_some(),
+            may_have_poison_events: false,
+            rejects_only_content: true,
+            // A resent event must be the same text, so that a reader counts it once.
+            needs_stable_times: true,
             ..DeliveryOptions::default()
         }
     }
 
-    /// A policy may deny some prefixes.
-    fn has_groups(&self) -> bool {
-        self.prefix.fields().next().is_some()
-    }
-
     fn group_name(&self, group: &str, _frame: &RequestFrame<'_>) -> Option<String> {
         Some(format!("prefix {group}"))
-    }
-
-    fn rejects_only_content(&self) -> bool {
-        true
-    }
-
-    /// A resent event must be the same text, so that a reader counts it once.
-    fn needs_stable_times(&self) -> bool {
-        true
-    }
-
-    fn may_have_poison_events(&self) -> bool {
-        false
     }
 
     fn open(&self) -> Result<(), SendError> {

@@ -108,6 +108,18 @@ pub struct DeliveryOptions {
     pub evicts_groups: bool,
     /// The destination cannot recognise every repeated id, so the replay of an event that is in the spool is dropped.
     pub drops_recovered: bool,
+    /// Whether events go to several destinations that can fail independently, identified by request group or
+    /// [`retry_group`](super::network_sink::NetworkSink::retry_group).
+    pub has_groups: bool,
+    /// Whether a single event can make a request fail without the response identifying it.
+    pub may_have_poison_events: bool,
+    /// Whether [`Rejected`](super::network_sink::RequestError::Rejected) is always about an event, because the sink tells every other refusal apart.
+    pub rejects_only_content: bool,
+    /// Whether consumers may discard an event that a later one of its group has overtaken.
+    pub needs_strict_order: bool,
+    /// Whether the destination recognises a resent event by its time. The lane then journals the time that events
+    /// without one get from [`time_or_fallback`](crate::base::text::event_fields::time_or_fallback).
+    pub needs_stable_times: bool,
 }
 
 /// The longest that lingering delays a spill, and so the answers to a source's clients.
@@ -130,6 +142,11 @@ impl Default for DeliveryOptions {
             dead_letter_limit: 512 << 20,
             evicts_groups: true,
             drops_recovered: false,
+            has_groups: false,
+            may_have_poison_events: true,
+            rejects_only_content: false,
+            needs_strict_order: false,
+            needs_stable_times: false,
         }
     }
 }

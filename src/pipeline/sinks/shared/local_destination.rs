@@ -83,13 +83,10 @@ impl NetworkSink for LocalDestination<'_> {
             // Dead letters cannot be replayed to a local sink.
             evicts_groups: false,
             drops_recovered: true,
+            has_groups: self.sink.has_groups(),
+            may_have_poison_events: false,
             ..DeliveryOptions::default()
         }
-    }
-
-    /// The engine opens the sink, with its saved state.
-    fn open(&self) -> Result<(), SendError> {
-        Ok(())
     }
 
     /// The sink writes the frames as they are.
@@ -118,15 +115,7 @@ impl NetworkSink for LocalDestination<'_> {
         Box::pin(std::future::ready(synced.map(|()| "a local file".to_owned())))
     }
 
-    fn has_groups(&self) -> bool {
-        self.sink.has_groups()
-    }
-
     fn group_name(&self, group: &str, _frame: &RequestFrame<'_>) -> Option<String> {
         Some(format!("file {group}"))
-    }
-
-    fn may_have_poison_events(&self) -> bool {
-        false
     }
 }

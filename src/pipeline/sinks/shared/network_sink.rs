@@ -43,7 +43,7 @@ pub trait NetworkSink: Send + Sync {
     /// arrive later, for sinks that number their output. CPU only; runs in the lane.
     fn seal(&self, _chunk: &mut super::Chunk, _first_pending: Option<EventKey>) {}
 
-    /// Default batching and retry options.
+    /// Default batching and retry options, and how the destination behaves. Must be cheap.
     fn delivery(&self) -> DeliveryOptions;
 
     /// Prepares the client. Called once, inside the runtime, before anything else. Does not connect, so that a pipeline
@@ -91,36 +91,9 @@ pub trait NetworkSink: Send + Sync {
         EventInterest::Everything
     }
 
-    /// Whether events go to several destinations that can fail independently, identified by request group or
-    /// [`NetworkSink::retry_group`].
-    fn has_groups(&self) -> bool {
-        false
-    }
-
     /// The group's name in messages, such as an index or a tenant. Never a URL or a header, which may contain secrets.
     fn group_name(&self, _group: &str, _frame: &RequestFrame<'_>) -> Option<String> {
         None
-    }
-
-    /// Whether a single event can make a request fail without the response identifying it.
-    fn may_have_poison_events(&self) -> bool {
-        true
-    }
-
-    /// Whether [`RequestError::Rejected`] is always about an event, because the sink tells every other refusal apart.
-    fn rejects_only_content(&self) -> bool {
-        false
-    }
-
-    /// Whether consumers may discard an event that a later one of its group has overtaken.
-    fn needs_strict_order(&self) -> bool {
-        false
-    }
-
-    /// Whether the destination recognises a resent event by its time. The lane then journals the time that events
-    /// without one get from [`time_or_fallback`](crate::base::text::event_fields::time_or_fallback).
-    fn needs_stable_times(&self) -> bool {
-        false
     }
 
     /// Key of the events within a request group that fail together, such as the documents of one index. They are

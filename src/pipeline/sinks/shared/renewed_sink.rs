@@ -118,28 +118,8 @@ impl NetworkSink for RenewedSink {
         self.first.wants()
     }
 
-    fn has_groups(&self) -> bool {
-        self.first.has_groups()
-    }
-
     fn group_name(&self, group: &str, frame: &RequestFrame<'_>) -> Option<String> {
         self.first.group_name(group, frame)
-    }
-
-    fn may_have_poison_events(&self) -> bool {
-        self.first.may_have_poison_events()
-    }
-
-    fn rejects_only_content(&self) -> bool {
-        self.first.rejects_only_content()
-    }
-
-    fn needs_strict_order(&self) -> bool {
-        self.first.needs_strict_order()
-    }
-
-    fn needs_stable_times(&self) -> bool {
-        self.first.needs_stable_times()
     }
 
     fn retry_group<'a>(&self, frame: &RequestFrame<'a>) -> &'a [u8] {

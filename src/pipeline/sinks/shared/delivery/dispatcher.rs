@@ -229,7 +229,7 @@ impl<'a> Dispatcher<'a> {
             suspects: Suspects::new(options.in_flight),
             refusals: Refusals::default(),
             attempts: 0,
-            routes: Routes::new(sink, sink.has_groups()),
+            routes: Routes::new(sink, sink.delivery().has_groups),
             in_flight: 0,
             outage: Outage::default(),
             resume_at: now,
@@ -507,7 +507,7 @@ impl<'a> Dispatcher<'a> {
 
     /// The cause of a retryable failure, from its requested delay and whether it is an error.
     fn cause(&self, after: Option<Duration>, is_error: bool) -> Cause {
-        let may_be_poison = is_error && self.sink.may_have_poison_events();
+        let may_be_poison = is_error && self.sink.delivery().may_have_poison_events;
         after.map_or(if may_be_poison { Cause::Unknown } else { Cause::Unavailable }, Cause::Throttled)
     }
 
@@ -591,8 +591,9 @@ impl<'a> Dispatcher<'a> {
         // The destination responds. Groups without a final result are at fault, and so are events with repeated errors.
         self.verdicts.push_back(Verdict::Retried);
         let until = now + (self.retry_delay)(self.options, after, request.attempts);
-        let may_suspect =
-            is_success && self.sink.may_have_poison_events() && request.attempts >= ATTEMPTS_BEFORE_SPLIT;
+        let may_suspect = is_success
+            && self.sink.delivery().may_have_poison_events
+            && request.attempts >= ATTEMPTS_BEFORE_SPLIT;
         let mut rest = Vec::new();
         for (part, error) in left {
             let reason = error.map_or(TOO_BUSY, |error| &error.reason);

@@ -57,7 +57,7 @@ impl NetworkSink for ScriptedSink {
     fn check(&self, _: &Schema, _: &Settings<'_>, _: &mut Diags) {}
     fn encode(&self, _: Event<'_>, _: &mut Chunk) {}
     fn delivery(&self) -> DeliveryOptions {
-        DeliveryOptions::default()
+        DeliveryOptions { has_groups: self.groups != Grouping::None, ..DeliveryOptions::default() }
     }
     fn open(&self) -> Result<(), SendError> {
         Ok(())
@@ -91,9 +91,6 @@ impl NetworkSink for ScriptedSink {
     }
     fn probe(&self) -> BoxFuture<'_, Result<String, RequestError>> {
         Box::pin(std::future::ready(Ok("scripted".to_owned())))
-    }
-    fn has_groups(&self) -> bool {
-        self.groups != Grouping::None
     }
     fn retry_group<'a>(&self, frame: &RequestFrame<'a>) -> &'a [u8] {
         match self.groups {

@@ -44,7 +44,7 @@ pub fn index_from_end(share: f64, count: usize) -> Option<usize> {
 
 /// Whether a request's rejection with this status needs no witness. A conflict (409) is with something that an event has.
 pub fn is_about_content(sink: &dyn NetworkSink, status: Option<u16>) -> bool {
-    matches!(status, None | Some(409)) || sink.rejects_only_content()
+    matches!(status, None | Some(409)) || sink.delivery().rejects_only_content
 }
 
 /// What is known about a group.

@@ -94,7 +94,9 @@ impl<'a> Routes<'a> {
                 reason: reason.to_owned(),
                 retry_at,
             })
-        } else if self.is_enabled && !self.sink.needs_strict_order() && self.queue_by_group.len() < MAX_ROUTES
+        } else if self.is_enabled
+            && !self.sink.delivery().needs_strict_order
+            && self.queue_by_group.len() < MAX_ROUTES
         {
             // Not with strict order: a restart restores one route per queue, so new events could overtake spooled ones.
             self.queue_by_group.insert(key, self.queues[key as usize % self.queues.len()]);
