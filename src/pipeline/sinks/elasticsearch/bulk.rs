@@ -9,7 +9,7 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use serde::Deserialize;
-use serde::de::{Deserializer, IgnoredAny, SeqAccess, Visitor};
+use serde::de::IgnoredAny;
 
 use super::Operation;
 use crate::base::text::ndjson;
@@ -60,27 +60,8 @@ pub(super) fn body<'a>(
 #[derive(Deserialize)]
 struct BulkSummary {
     errors: bool,
-    #[serde(default, deserialize_with = "count")]
-    items: usize,
-}
-
-/// Counts the items of an array.
-fn count<'de, D: Deserializer<'de>>(deserializer: D) -> Result<usize, D::Error> {
-    struct Counter;
-    impl<'de> Visitor<'de> for Counter {
-        type Value = usize;
-        fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-            f.write_str("an array")
-        }
-        fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<usize, A::Error> {
-            let mut count = 0;
-            while items.next_element::<IgnoredAny>()?.is_some() {
-                count += 1;
-            }
-            Ok(count)
-        }
-    }
-    deserializer.deserialize_seq(Counter)
+    #[serde(default)]
+    items: Vec<IgnoredAny>,
 }
 
 #[derive(Deserialize)]
@@ -154,8 +135,8 @@ pub(super) fn parse_response(
         after: None,
     };
     let summary: BulkSummary = serde_json::from_slice(body).map_err(|error| invalid(error.to_string()))?;
-    if summary.items != sent {
-        return Err(invalid(format!("{} results for {sent} documents", summary.items)));
+    if summary.items.len() != sent {
+        return Err(invalid(format!("{} results for {sent} documents", summary.items.len())));
     }
     if !summary.errors && memchr::memmem::find(body, b"\"used\"").is_none() {
         return Ok(ChunkResult::AllStored);
@@ -290,8 +271,7 @@ fn describe_failure(failure: Option<&BulkFailure<'_>>) -> String {
         Some(BulkFailure::Text(text)) => text.clone(),
         _ => "no reason".to_owned(),
     };
-    let line: String = text.chars().take(1000).map(|c| if c.is_control() { ' ' } else { c }).collect();
-    line
+    text.chars().take(1000).map(|c| if c.is_control() { ' ' } else { c }).collect()
 }
 
 #[cfg(test)]

@@ -50,7 +50,6 @@ impl ClusterNode {
 pub(super) struct Cluster {
     client: HttpClient,
     nodes: Mutex<Nodes>,
-    sniffs: bool,
 }
 
 #[derive(Debug)]
@@ -91,7 +90,7 @@ impl Cluster {
     pub(super) fn new(client: HttpClient, endpoints: Vec<EndpointAddress>, sniffs: bool) -> Cluster {
         let all = endpoints.into_iter().map(|endpoint| ClusterNode::new(endpoint.url, true)).collect();
         let sniff_at = sniffs.then(Instant::now);
-        Cluster { client, nodes: Mutex::new(Nodes { all, turn: 0, sniff_at }), sniffs }
+        Cluster { client, nodes: Mutex::new(Nodes { all, turn: 0, sniff_at }) }
     }
 
     fn lock(&self) -> MutexGuard<'_, Nodes> {
@@ -222,9 +221,6 @@ impl Cluster {
 
     /// Discovers other nodes when due. A failure is only logged.
     pub(super) async fn sniff_if_due(&self) {
-        if !self.sniffs {
-            return;
-        }
         {
             let mut nodes = self.lock();
             let now = Instant::now();
