@@ -28,35 +28,15 @@ pub struct BlackholeSettings {
 
 /// The `blackhole` sink.
 #[derive(Debug)]
-pub struct Blackhole {
+struct Blackhole {
     settings: BlackholeSettings,
-    sums: Mutex<Sums>,
-}
-
-/// Totals over the discarded events.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Sums {
-    /// Number of events.
-    pub events: u64,
-    /// Message bytes, as stored.
-    pub message_bytes: u64,
-    /// Events with a time.
-    pub with_time: u64,
-    /// Events from standard output.
-    pub stdout: u64,
-    /// Events from standard error.
-    pub stderr: u64,
+    /// The totals of [`Chunk::count`] and [`Chunk::sums`].
+    totals: Mutex<(u64, [u64; 4])>,
 }
 
 impl Blackhole {
-    /// Creates the sink with all totals at zero.
-    pub fn new(settings: BlackholeSettings) -> Blackhole {
-        Blackhole { settings, sums: Mutex::default() }
-    }
-
-    /// Returns the current totals.
-    pub fn sums(&self) -> Sums {
-        *self.sums.lock().unwrap_or_else(|e| e.into_inner())
+    fn new(settings: BlackholeSettings) -> Blackhole {
+        Blackhole { settings, totals: Mutex::default() }
     }
 }
 
@@ -73,18 +53,16 @@ impl Sink for Blackhole {
     }
 
     fn send(&self, _: &ChunkOrigin, chunk: &Chunk) -> Result<ChunkResult, SendError> {
-        let mut sums = self.sums.lock().unwrap_or_else(|e| e.into_inner());
-        sums.events += chunk.count;
-        sums.message_bytes += chunk.sums[0];
-        sums.with_time += chunk.sums[1];
-        sums.stdout += chunk.sums[2];
-        sums.stderr += chunk.sums[3];
+        let mut totals = self.totals.lock().unwrap_or_else(|e| e.into_inner());
+        totals.0 += chunk.count;
+        totals.1.iter_mut().zip(chunk.sums).for_each(|(total, sum)| *total += sum);
         Ok(ChunkResult::AllStored)
     }
 
     fn close(&self) -> Result<(), SendError> {
         if self.settings.print {
-            let Sums { events, message_bytes, with_time, stdout, stderr } = self.sums();
+            let (events, [message_bytes, with_time, stdout, stderr]) =
+                *self.totals.lock().unwrap_or_else(|e| e.into_inner());
             eprintln!(
                 "events {events} message_bytes {message_bytes} with_time {with_time} stdout {stdout} stderr {stderr}"
             );
@@ -120,8 +98,7 @@ mod tests {
             backlog: None,
         };
         assert_eq!(sink.send(&from, &chunk).unwrap(), ChunkResult::AllStored);
-        let expected = Sums { events: 2, message_bytes: 11, with_time: 1, stdout: 1, stderr: 1 };
-        assert_eq!(sink.sums(), expected);
+        assert_eq!(*sink.totals.lock().unwrap(), (2, [11, 1, 1, 1]));
         assert!(chunk.frames.is_empty() && chunk.bytes.is_empty());
     }
 }
