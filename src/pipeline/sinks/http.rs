@@ -36,7 +36,7 @@ mod target;
 
 use body::{BodyTemplate, RequestEnvelope};
 use discards::Discards;
-use target::{TargetValues, UrlTemplate, write_group};
+use target::{TargetValues, write_group};
 
 /// How long a request may get 409 responses before the conflict counts as permanent.
 const MAX_CONFLICT_WAIT: Nanos = 5 * MINUTE;
@@ -138,7 +138,7 @@ struct Header {
     name: HeaderName,
     /// The name as spelled in the pipeline file.
     configured_name: String,
-    value: UrlTemplate,
+    value: Template,
     /// The value, if it references no fields.
     constant: Option<HeaderValue>,
 }
@@ -154,7 +154,7 @@ pub struct HttpSink {
     compression: Compression,
     /// The URL, if it references no fields.
     url: Option<Url>,
-    pattern: UrlTemplate,
+    pattern: Template,
     headers: Vec<Header>,
     /// Fields referenced by the URL, the headers and the body's index. Their values form an event's group.
     fields: Vec<Field>,
@@ -190,13 +190,13 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     if diags.has_errors_after(before) {
         return None;
     }
-    let (template, endpoint, mut client) = (template?, endpoint?, client?);
+    let (pattern, endpoint, mut client) = (template?, endpoint?, client?);
     client.use_endpoint(&endpoint);
     client.mask_path(&settings.url, given);
     for (name, value) in &settings.headers {
         client.mask_header(name, value, given);
     }
-    let pattern = UrlTemplate::new(template);
+
     let url = pattern.as_constant().is_some().then_some(endpoint.url.clone());
     // If the path depends on the event, messages show only the host.
     let display_url = match &url {
@@ -204,11 +204,9 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         None => endpoint.url.origin().ascii_serialization(),
     };
     let mut fields = Vec::new();
-    pattern.add_fields(&mut fields);
-    headers.iter().for_each(|header| header.value.add_fields(&mut fields));
-    for field in
-        body.iter().filter_map(BodyTemplate::index).flat_map(Template::fields).map(|(field, _)| field)
-    {
+    let values = headers.iter().map(|header| &header.value);
+    let index = body.as_ref().and_then(BodyTemplate::index);
+    for (field, _) in [&pattern].into_iter().chain(values).chain(index).flat_map(Template::fields) {
         if !fields.contains(&field) {
             fields.push(field);
         }
@@ -308,12 +306,7 @@ fn read_header(name: &str, value: &str, given: &Settings<'_>, diags: &mut Diags)
         }
         None => None,
     };
-    Some(Header {
-        name: header_name,
-        configured_name: name.to_owned(),
-        value: UrlTemplate::new(template),
-        constant,
-    })
+    Some(Header { name: header_name, configured_name: name.to_owned(), value: template, constant })
 }
 
 /// Idempotency keys of requests that the server may still be processing, because they have had no final response.
@@ -457,12 +450,12 @@ fn in_progress(reply: &HttpResponse, is_repeated: bool) -> bool {
 
 impl NetworkSink for HttpSink {
     fn check(&self, input: &Schema, given: &Settings<'_>, diags: &mut Diags) {
-        self.pattern.template.check_at(input, given, &["url"], diags);
+        self.pattern.check_at(input, given, &["url"], diags);
         if let Some(body) = &self.body {
             body.check(input, given, diags);
         }
         for header in &self.headers {
-            header.value.template.check_at(input, given, &["headers", &header.configured_name], diags);
+            header.value.check_at(input, given, &["headers", &header.configured_name], diags);
         }
     }
 

@@ -13,33 +13,6 @@ use crate::base::lexer::percent;
 use crate::base::text::template::{Template, TemplatePiece, write_sent_field};
 use crate::pipeline::sinks::shared::network_sink::{Request, RequestError};
 
-/// A URL or header value that may reference fields.
-#[derive(Debug)]
-pub(super) struct UrlTemplate {
-    pub(super) template: Template,
-}
-
-impl UrlTemplate {
-    /// Wraps a parsed template.
-    pub(super) fn new(template: Template) -> UrlTemplate {
-        UrlTemplate { template }
-    }
-
-    /// The text, if it references no fields.
-    pub(super) fn as_constant(&self) -> Option<&str> {
-        self.template.as_constant()
-    }
-
-    /// Appends the referenced fields that are not yet in `all`.
-    pub(super) fn add_fields(&self, all: &mut Vec<Field>) {
-        for (field, _) in self.template.fields() {
-            if !all.contains(&field) {
-                all.push(field);
-            }
-        }
-    }
-}
-
 /// Appends the group of an event: `deployment=a%20b&level=INFO`.
 pub(super) fn write_group(event: &Event<'_>, fields: &[Field], out: &mut Vec<u8>) {
     for field in fields {
@@ -78,7 +51,7 @@ impl<'a> TargetValues<'a> {
     }
 
     /// Renders the URL.
-    pub(super) fn render_url(&mut self, pattern: &UrlTemplate) -> Result<Vec<u8>, RequestError> {
+    pub(super) fn render_url(&mut self, pattern: &Template) -> Result<Vec<u8>, RequestError> {
         let mut url = UrlWriter::default();
         self.render(pattern, &mut |piece| match piece {
             RenderedPiece::Text(text) => url.push_text(text),
@@ -89,7 +62,7 @@ impl<'a> TargetValues<'a> {
     }
 
     /// Renders the next header. The control characters of a value become spaces.
-    pub(super) fn render_header(&mut self, pattern: &UrlTemplate) -> Result<Vec<u8>, RequestError> {
+    pub(super) fn render_header(&mut self, pattern: &Template) -> Result<Vec<u8>, RequestError> {
         let mut out = Vec::new();
         self.render(pattern, &mut |piece| match piece {
             RenderedPiece::Text(text) => out.extend_from_slice(text),
@@ -102,7 +75,7 @@ impl<'a> TargetValues<'a> {
 
     fn render(
         &mut self,
-        pattern: &UrlTemplate,
+        pattern: &Template,
         write: &mut dyn FnMut(RenderedPiece<'_>),
     ) -> Result<(), RequestError> {
         let (values, request) = match self {
@@ -112,7 +85,7 @@ impl<'a> TargetValues<'a> {
             }
             TargetValues::Named { values, request } => (values, *request),
         };
-        for piece in pattern.template.pieces() {
+        for piece in pattern.pieces() {
             match piece {
                 TemplatePiece::Text(text) => write(RenderedPiece::Text(text.as_bytes())),
                 TemplatePiece::Field(field, _) => match values.get(field.name().as_bytes()) {

@@ -65,7 +65,7 @@ fn bodies_are_lines_or_an_array_or_one_event() {
 
 /// Renders a URL template and a header template for a request.
 fn rendered(request: &Request, url: &str, header: &str) -> Result<(String, String), RequestError> {
-    let pattern = |text: &str| UrlTemplate::new(Template::parse(text).unwrap());
+    let pattern = |text: &str| Template::parse(text).unwrap();
     let mut values = TargetValues::from_request(request);
     let url = values.render_url(&pattern(url))?;
     let header = values.render_header(&pattern(header))?;
