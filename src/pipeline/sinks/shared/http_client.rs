@@ -352,28 +352,6 @@ impl HttpClient {
 }
 
 impl HttpResponse {
-    /// Converts a non-success status into an error. `target` is the address shown in messages.
-    pub fn check(&self, target: &str) -> Result<(), RequestError> {
-        response::check(self, target)
-    }
-
-    /// The delay requested by `Retry-After`.
-    pub fn retry_after(&self) -> Option<Duration> {
-        response::retry_after(&self.headers, std::time::SystemTime::now())
-    }
-
-    /// Like [`HttpResponse::check`], but the error for status 415 names the setting to change: `compression` or
-    /// `format`.
-    pub fn check_with_format_hint(
-        &self,
-        target: &str,
-        compression: Compression,
-        format: &str,
-    ) -> Result<(), RequestError> {
-        response::check(self, target)
-            .map_err(|error| response::add_format_hint(self, error, compression, format))
-    }
-
     /// The start of the body for messages: one line, with secrets masked.
     pub fn body_excerpt(&self) -> String {
         // Mask first: a truncated secret would not be recognised.

@@ -41,44 +41,82 @@ fn proxy_hint() -> String {
     }
 }
 
-/// Maps a non-success status to an error.
-pub(super) fn check(response: &HttpResponse, target: &str) -> Result<(), RequestError> {
-    let status = response.status;
-    if status.is_success() {
-        return Ok(());
-    }
-    let excerpt = response.body_excerpt();
-    let mut reason = format!("{target} answered {status}");
-    if status.is_redirection() {
-        let location = response.headers.get(LOCATION).and_then(|value| value.to_str().ok());
-        match location.map(without_query) {
-            Some(location) => {
-                reason += &format!(" to {}; redirects are not followed", response.quote(&location));
+impl HttpResponse {
+    /// Converts a non-success status into an error. `target` is the address shown in messages.
+    pub fn check(&self, target: &str) -> Result<(), RequestError> {
+        let status = self.status;
+        if status.is_success() {
+            return Ok(());
+        }
+        let excerpt = self.body_excerpt();
+        let mut reason = format!("{target} answered {status}");
+        if status.is_redirection() {
+            let location = self.headers.get(LOCATION).and_then(|value| value.to_str().ok());
+            match location.map(without_query) {
+                Some(location) => {
+                    reason += &format!(" to {}; redirects are not followed", self.quote(&location));
+                }
+                None => reason += "; redirects are not followed",
             }
-            None => reason += "; redirects are not followed",
+        } else if !excerpt.is_empty() {
+            reason += &format!(": {excerpt}");
         }
-    } else if !excerpt.is_empty() {
-        reason += &format!(": {excerpt}");
+        let after = self.retry_after();
+        Err(match status.as_u16() {
+            // Throttling, unrelated to the events.
+            408 | 425 | 429 | 503 => {
+                RequestError::Retryable { reason, after: after.or(Some(Duration::ZERO)) }
+            }
+            400 if is_aws_throttling(self) => {
+                RequestError::Retryable { reason, after: after.or(Some(Duration::ZERO)) }
+            }
+            500.. if after.is_some() => RequestError::Retryable { reason, after },
+            // A gateway got no valid response from upstream.
+            502 | 504 => RequestError::Retryable { reason, after },
+            status @ 500.. => RequestError::ServerError { status, reason },
+            // Wrong address, account or format: every event would fail, and none is at fault.
+            300..=399 | 401..=407 | 410 | 411 | 415 | 421 | 426 | 451 => RequestError::Denied { reason },
+            _ if refuses_credentials(self) => RequestError::Denied { reason },
+            // AWS services answer 400 where others answer 404.
+            400 if aws_error_type(self).contains("NotFound") => RequestError::Denied { reason },
+            413 => RequestError::TooLarge { reason },
+            other => RequestError::Rejected { status: Some(other), reason },
+        })
     }
-    let after = retry_after(&response.headers, SystemTime::now());
-    Err(match status.as_u16() {
-        // Throttling, unrelated to the events.
-        408 | 425 | 429 | 503 => RequestError::Retryable { reason, after: after.or(Some(Duration::ZERO)) },
-        400 if is_aws_throttling(response) => {
-            RequestError::Retryable { reason, after: after.or(Some(Duration::ZERO)) }
-        }
-        500.. if after.is_some() => RequestError::Retryable { reason, after },
-        // A gateway got no valid response from upstream.
-        502 | 504 => RequestError::Retryable { reason, after },
-        status @ 500.. => RequestError::ServerError { status, reason },
-        // Wrong address, account or format: every event would fail, and none is at fault.
-        300..=399 | 401..=407 | 410 | 411 | 415 | 421 | 426 | 451 => RequestError::Denied { reason },
-        _ if refuses_credentials(response) => RequestError::Denied { reason },
-        // AWS services answer 400 where others answer 404.
-        400 if aws_error_type(response).contains("NotFound") => RequestError::Denied { reason },
-        413 => RequestError::TooLarge { reason },
-        other => RequestError::Rejected { status: Some(other), reason },
-    })
+
+    /// Like [`HttpResponse::check`], but the error for status 415 names the setting to change: `compression` if the
+    /// server does not support the encoding, else `format`.
+    pub fn check_with_format_hint(
+        &self,
+        target: &str,
+        compression: Compression,
+        format: &str,
+    ) -> Result<(), RequestError> {
+        let reason = match self.check(target) {
+            Err(RequestError::Denied { reason }) if self.status == 415 => reason,
+            other => return other,
+        };
+        // RFC 9110, 15.5.16: this header means that the encoding is unsupported, and lists the accepted ones.
+        let accepted = self.headers.get(ACCEPT_ENCODING).and_then(|value| value.to_str().ok());
+        let remedy = match (compression.name(), accepted) {
+            (Some(encoding), Some(accepted)) => format!(
+                "the server does not accept {encoding}, only {}; change the setting `compression`",
+                self.quote(if accepted.is_empty() { "uncompressed bodies" } else { accepted })
+            ),
+            (Some(encoding), None) => format!(
+                "the server does not accept this {encoding} body; set `compression: none`, or change the setting `{format}`"
+            ),
+            (None, _) => {
+                format!("the server does not accept this body format; change the setting `{format}`")
+            }
+        };
+        Err(RequestError::Denied { reason: format!("{reason}; {remedy}") })
+    }
+
+    /// The delay requested by `Retry-After`.
+    pub fn retry_after(&self) -> Option<Duration> {
+        retry_after(&self.headers, SystemTime::now())
+    }
 }
 
 /// Whether the server objects to the client's token, signature or certificate. nginx and some AWS services do so with 400.
@@ -124,32 +162,6 @@ fn aws_error_type(response: &HttpResponse) -> String {
 fn without_query(location: &str) -> String {
     let plain = || location.split(['?', '#']).next().unwrap_or_default().to_owned();
     reqwest::Url::parse(location).map_or_else(|_| plain(), |url| display_url(&url))
-}
-
-/// Adds the setting to change to a 415 error: `compression` if the server does not support the encoding, else `format`.
-pub(super) fn add_format_hint(
-    response: &HttpResponse,
-    error: RequestError,
-    compression: Compression,
-    format: &str,
-) -> RequestError {
-    let RequestError::Denied { reason } = error else { return error };
-    if response.status.as_u16() != 415 {
-        return RequestError::Denied { reason };
-    }
-    // RFC 9110, 15.5.16: this header means that the encoding is unsupported, and lists the accepted ones.
-    let accepted = response.headers.get(ACCEPT_ENCODING).and_then(|value| value.to_str().ok());
-    let remedy = match (compression.name(), accepted) {
-        (Some(encoding), Some(accepted)) => format!(
-            "the server does not accept {encoding}, only {}; change the setting `compression`",
-            response.quote(if accepted.is_empty() { "uncompressed bodies" } else { accepted })
-        ),
-        (Some(encoding), None) => format!(
-            "the server does not accept this {encoding} body; set `compression: none`, or change the setting `{format}`"
-        ),
-        (None, _) => format!("the server does not accept this body format; change the setting `{format}`"),
-    };
-    RequestError::Denied { reason: format!("{reason}; {remedy}") }
 }
 
 /// `Retry-After`, in seconds or as a date.
