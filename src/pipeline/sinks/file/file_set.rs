@@ -272,36 +272,6 @@ impl FileSet {
         file.sink().map_or(Ok(0), |sink| sink.store(chunk))
     }
 
-    fn store(&self, chunk: &Chunk) -> Result<ChunkResult, SendError> {
-        let mut by_name: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
-        for (at, frame) in chunk.frames.iter().enumerate() {
-            // An event that was spooled for a path without placeholders has no name.
-            let name = &chunk.groups[frame.group as usize];
-            by_name.entry(if name.is_empty() { UNKNOWN } else { name }).or_default().push(at);
-        }
-
-        let mut state = self.lock();
-        state.created.restore().map_err(|cause| self.model.error(cause))?;
-        let mut results = vec![FrameResult::Busy; chunk.frames.len()];
-        let mut failure = None;
-        for (name, frames) in by_name {
-            match self.write(&mut state, name, &chunk.select(&frames)) {
-                Ok(done) => frames[..done].iter().for_each(|at| results[*at] = FrameResult::Stored),
-                Err(SendError::Unreachable { cause, .. })
-                    if matches!(cause.kind(), ErrorKind::InvalidFilename | ErrorKind::NotADirectory) =>
-                {
-                    let rejection = Rejection::from_reason(format!("cannot create {name}: {cause}"));
-                    frames.iter().for_each(|at| results[*at] = FrameResult::Rejected(rejection.clone()));
-                }
-                Err(error) => failure = Some(error),
-            }
-        }
-        state.written_until = unix_now() / SECOND;
-
-        let is_stuck = results.iter().all(|result| matches!(result, FrameResult::Busy));
-        failure.filter(|_| is_stuck).map_or(Ok(ChunkResult::Each(results)), Err)
-    }
-
     /// The rotated files of a name, oldest first, and then its current one.
     fn stored_files(&self, name: &str) -> io::Result<Vec<StoredFile>> {
         let path = self.folder.join(name);
@@ -495,7 +465,33 @@ impl Sink for FileSet {
     }
 
     fn send(&self, _: &ChunkOrigin, chunk: &Chunk) -> Result<ChunkResult, SendError> {
-        self.store(chunk)
+        let mut by_name: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
+        for (at, frame) in chunk.frames.iter().enumerate() {
+            // An event that was spooled for a path without placeholders has no name.
+            let name = &chunk.groups[frame.group as usize];
+            by_name.entry(if name.is_empty() { UNKNOWN } else { name }).or_default().push(at);
+        }
+
+        let mut state = self.lock();
+        state.created.restore().map_err(|cause| self.model.error(cause))?;
+        let mut results = vec![FrameResult::Busy; chunk.frames.len()];
+        let mut failure = None;
+        for (name, frames) in by_name {
+            match self.write(&mut state, name, &chunk.select(&frames)) {
+                Ok(done) => frames[..done].iter().for_each(|at| results[*at] = FrameResult::Stored),
+                Err(SendError::Unreachable { cause, .. })
+                    if matches!(cause.kind(), ErrorKind::InvalidFilename | ErrorKind::NotADirectory) =>
+                {
+                    let rejection = Rejection::from_reason(format!("cannot create {name}: {cause}"));
+                    frames.iter().for_each(|at| results[*at] = FrameResult::Rejected(rejection.clone()));
+                }
+                Err(error) => failure = Some(error),
+            }
+        }
+        state.written_until = unix_now() / SECOND;
+
+        let is_stuck = results.iter().all(|result| matches!(result, FrameResult::Busy));
+        failure.filter(|_| is_stuck).map_or(Ok(ChunkResult::Each(results)), Err)
     }
 
     fn next_tick(&self) -> Option<Instant> {

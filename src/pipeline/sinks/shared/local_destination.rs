@@ -34,13 +34,10 @@ impl<'a> LocalDestination<'a> {
     }
 
     fn write(&self, request: &Request) -> Result<ChunkResult, SendError> {
-        match &request.parts[..] {
-            [part] if part.len() == part.batch.chunk().frames.len() => self.write_chunk(part.batch.chunk()),
-            _ => self.write_chunk(&to_chunk(request)),
-        }
-    }
-
-    fn write_chunk(&self, chunk: &Chunk) -> Result<ChunkResult, SendError> {
+        let chunk = match &request.parts[..] {
+            [part] if part.len() == part.batch.chunk().frames.len() => part.batch.chunk(),
+            _ => &to_chunk(request),
+        };
         failpoint::point("before-send");
         let result = self.sink.send(&ChunkOrigin::new(0), chunk)?;
         failpoint::point("after-send");

@@ -47,8 +47,7 @@ struct StoredFrame {
     #[serde(default)]
     line: bool,
     id: Option<String>,
-    #[serde(default)]
-    group: RequestGroup,
+    group: Option<RequestGroup>,
     #[serde(default)]
     head_base64: String,
     body_base64: Option<String>,
@@ -62,12 +61,6 @@ enum RequestGroup {
     Whole(String),
     /// Parts with variable names instead of their values.
     Parts(Vec<variables::TextPart>),
-}
-
-impl Default for RequestGroup {
-    fn default() -> RequestGroup {
-        RequestGroup::Whole(String::new())
-    }
 }
 
 impl RequestGroup {
@@ -126,7 +119,7 @@ impl<'a> StoredLetter<'a> {
             }
         }
         let id = frame.id.as_ref().and_then(|id| u128::from_str_radix(id, 16).ok()).map(EventId);
-        let group = chunk.group(&frame.group.to_text()?);
+        let group = chunk.group(frame.group.as_ref().map_or(Ok(String::new()), RequestGroup::to_text)?);
         chunk.frames.push(Frame {
             end: chunk.bytes.len() as u32,
             header_len: header_len as u32,
@@ -164,13 +157,9 @@ pub fn redact_for_display(line: &[u8]) -> Cow<'_, str> {
 ///
 /// The directory cannot be read. A missing directory is not an error.
 pub fn sinks(dir: &Path) -> io::Result<Vec<String>> {
-    let mut names = Vec::new();
-    for (name, _, _) in list_files(dir)? {
-        if !names.contains(&name) {
-            names.push(name);
-        }
-    }
+    let mut names = Vec::from_iter(list_files(dir)?.into_iter().map(|(name, ..)| name));
     names.shared_sort();
+    names.dedup();
     Ok(names)
 }
 
@@ -200,15 +189,12 @@ fn list_files(dir: &Path) -> io::Result<Vec<(String, u64, PathBuf)>> {
         let path = entry?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         let Some((sink, rest)) = name.split_once(".ndjson") else { continue };
-        let number = match rest.strip_prefix('.') {
-            None if rest.is_empty() => u64::MAX,
-            Some(number) => match number.parse() {
-                Ok(number) => number,
-                Err(_) => continue,
-            },
-            None => continue,
+        let number = if rest.is_empty() {
+            Some(u64::MAX)
+        } else {
+            rest.strip_prefix('.').and_then(|number| number.parse().ok())
         };
-        found.push((sink.to_owned(), number, path));
+        found.extend(number.map(|number| (sink.to_owned(), number, path)));
     }
     Ok(found)
 }
@@ -264,8 +250,7 @@ pub fn rotate(dir: &Path, sink: &str) -> io::Result<()> {
 ///
 /// The file cannot be read or written; it is left unchanged.
 pub fn rewrite(path: &Path, mut keep: impl FnMut(&[u8]) -> Option<Vec<u8>>) -> io::Result<()> {
-    let mut temp_path = path.as_os_str().to_owned();
-    temp_path.push(".part");
+    let temp_path = path.with_added_extension("part");
     let temp_file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&temp_path)?;
     let mut out = io::BufWriter::new(temp_file);
     let (mut wrote_any, mut result) = (false, Ok(()));
