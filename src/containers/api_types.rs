@@ -1,301 +1,247 @@
 //! The subset of container engine API responses that mcpp reads. Every field is optional.
 
-use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Deserializer};
 
 use crate::base::net::lenient;
 
-/// `/version`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub(super) struct VersionInfo {
-    #[serde(deserialize_with = "lenient::text")]
-    pub(super) version: Option<String>,
-    #[serde(deserialize_with = "lenient::text")]
-    pub(super) api_version: Option<String>,
-    #[serde(rename = "MinAPIVersion", deserialize_with = "lenient::text")]
-    pub(super) min_api_version: Option<String>,
-    #[serde(deserialize_with = "lenient::list")]
-    pub(super) components: Vec<EngineComponent>,
+/// The type of a field, which decides how it is read.
+trait Lenient: DeserializeOwned + Default {
+    fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        lenient::value(from)
+    }
 }
 
-/// A component listed by `/version`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub(super) struct EngineComponent {
-    #[serde(deserialize_with = "lenient::text")]
-    pub(super) name: Option<String>,
+impl Lenient for bool {}
+impl Lenient for String {}
+
+impl Lenient for Option<String> {
+    fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        lenient::text(from)
+    }
 }
 
-/// `/info`: the container engine's host.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub struct SystemInfo {
-    /// Host name.
-    #[serde(deserialize_with = "lenient::text")]
-    pub name: Option<String>,
-    /// Total memory in bytes.
-    #[serde(rename = "MemTotal", deserialize_with = "lenient::number")]
-    pub memory: Option<i64>,
-    /// Number of CPUs.
-    #[serde(rename = "NCPU", deserialize_with = "lenient::number")]
-    pub cpus: Option<i64>,
-    /// System time, as RFC 3339.
-    #[serde(rename = "SystemTime", deserialize_with = "lenient::text")]
-    pub time: Option<String>,
-    /// The engine's data directory, which also holds container logs.
-    #[serde(rename = "DockerRootDir", deserialize_with = "lenient::text")]
-    pub folder: Option<String>,
-    /// Default log driver.
-    #[serde(rename = "LoggingDriver", deserialize_with = "lenient::text")]
-    pub log_driver: Option<String>,
+impl Lenient for Option<i64> {
+    fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        lenient::number(from)
+    }
 }
 
-/// An element of `/containers/json`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub(super) struct ContainerSummary {
-    #[serde(deserialize_with = "lenient::text")]
-    pub(super) id: Option<String>,
-    #[serde(deserialize_with = "lenient::texts")]
-    pub(super) names: Vec<String>,
-    #[serde(deserialize_with = "lenient::text")]
-    pub(super) image: Option<String>,
-    /// Podman omits the entry point.
-    #[serde(deserialize_with = "lenient::text")]
-    pub(super) command: Option<String>,
-    /// Seconds since the epoch; Podman's native API returns a string.
-    #[serde(deserialize_with = "lenient::number")]
-    pub(super) created: Option<i64>,
-    #[serde(deserialize_with = "lenient::text")]
-    pub(super) state: Option<String>,
-    #[serde(deserialize_with = "lenient::text")]
-    pub(super) status: Option<String>,
-    #[serde(deserialize_with = "lenient::pairs")]
-    pub(super) labels: Vec<(String, String)>,
-    #[serde(deserialize_with = "lenient::list")]
-    pub(super) ports: Vec<PortSummary>,
-    #[serde(deserialize_with = "lenient::value")]
-    pub(super) network_settings: NetworkSettings,
-    #[serde(deserialize_with = "lenient::number")]
-    pub(super) size_rw: Option<i64>,
+impl<T: Lenient> Lenient for Vec<T> {
+    fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        lenient::list(from)
+    }
 }
 
-/// A port of [`ContainerSummary`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub(super) struct PortSummary {
-    #[serde(rename = "IP", deserialize_with = "lenient::text")]
-    pub(super) address: Option<String>,
-    #[serde(deserialize_with = "lenient::number")]
-    pub(super) private_port: Option<i64>,
-    #[serde(deserialize_with = "lenient::number")]
-    pub(super) public_port: Option<i64>,
-    #[serde(rename = "Type", deserialize_with = "lenient::text")]
-    pub(super) protocol: Option<String>,
+impl<T: Lenient> Lenient for Vec<(String, T)> {
+    fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        lenient::pairs(from)
+    }
 }
 
-/// `/containers/ID/json`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub(super) struct ContainerDetails {
-    #[serde(deserialize_with = "lenient::text")]
-    pub(super) id: Option<String>,
-    #[serde(deserialize_with = "lenient::text")]
-    pub(super) name: Option<String>,
-    #[serde(deserialize_with = "lenient::text")]
-    pub(super) created: Option<String>,
-    #[serde(deserialize_with = "lenient::text")]
-    pub(super) log_path: Option<String>,
-    #[serde(deserialize_with = "lenient::number")]
-    pub(super) restart_count: Option<i64>,
-    #[serde(deserialize_with = "lenient::number")]
-    pub(super) size_rw: Option<i64>,
-    #[serde(deserialize_with = "lenient::value")]
-    pub(super) state: StateDetails,
-    #[serde(deserialize_with = "lenient::value")]
-    pub(super) config: ContainerConfig,
-    #[serde(deserialize_with = "lenient::value")]
-    pub(super) host_config: HostConfig,
-    #[serde(deserialize_with = "lenient::value")]
-    pub(super) network_settings: NetworkSettings,
+/// Declares structs in the API's spelling. Their fields are lenient, and as visible as the struct.
+macro_rules! responses {
+    ($($(#[$doc:meta])* $visibility:vis struct $name:ident { $($(#[$rule:meta])* $field:ident: $ty:ty,)* })*) => {$(
+        $(#[$doc])*
+        #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+        #[serde(default, rename_all = "PascalCase")]
+        $visibility struct $name {
+            $($(#[$rule])* #[serde(deserialize_with = "Lenient::read")] $visibility $field: $ty,)*
+        }
+
+        impl Lenient for $name {}
+    )*};
 }
 
-/// `State` of [`ContainerDetails`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub(super) struct StateDetails {
-    #[serde(deserialize_with = "lenient::text")]
-    pub(super) status: Option<String>,
-    #[serde(rename = "OOMKilled", deserialize_with = "lenient::value")]
-    pub(super) oom_killed: Option<bool>,
-    #[serde(deserialize_with = "lenient::number")]
-    pub(super) pid: Option<i64>,
-    #[serde(deserialize_with = "lenient::number")]
-    pub(super) exit_code: Option<i64>,
-    #[serde(deserialize_with = "lenient::text")]
-    pub(super) error: Option<String>,
-    #[serde(deserialize_with = "lenient::text")]
-    pub(super) started_at: Option<String>,
-    #[serde(deserialize_with = "lenient::text")]
-    pub(super) finished_at: Option<String>,
-    #[serde(deserialize_with = "lenient::value")]
-    pub(super) health: HealthDetails,
-}
+responses! {
+    /// `/version`.
+    pub(super) struct VersionInfo {
+        version: Option<String>,
+        api_version: Option<String>,
+        #[serde(rename = "MinAPIVersion")]
+        min_api_version: Option<String>,
+        components: Vec<EngineComponent>,
+    }
 
-/// `Health` of [`StateDetails`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub(super) struct HealthDetails {
-    #[serde(deserialize_with = "lenient::text")]
-    pub(super) status: Option<String>,
-    #[serde(deserialize_with = "lenient::number")]
-    pub(super) failing_streak: Option<i64>,
-    #[serde(deserialize_with = "lenient::list")]
-    pub(super) log: Vec<HealthEntry>,
-}
+    /// A component listed by `/version`.
+    pub(super) struct EngineComponent {
+        name: Option<String>,
+    }
 
-/// One run of a health check.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub(super) struct HealthEntry {
-    #[serde(deserialize_with = "lenient::number")]
-    pub(super) exit_code: Option<i64>,
-    #[serde(deserialize_with = "lenient::text")]
-    pub(super) output: Option<String>,
-}
+    /// `/info`: the container engine's host.
+    pub struct SystemInfo {
+        /// Host name.
+        name: Option<String>,
+        /// Total memory in bytes.
+        #[serde(rename = "MemTotal")]
+        memory: Option<i64>,
+        /// Number of CPUs.
+        #[serde(rename = "NCPU")]
+        cpus: Option<i64>,
+        /// System time, as RFC 3339.
+        #[serde(rename = "SystemTime")]
+        time: Option<String>,
+        /// The engine's data directory, which also holds container logs.
+        #[serde(rename = "DockerRootDir")]
+        folder: Option<String>,
+        /// Default log driver.
+        #[serde(rename = "LoggingDriver")]
+        log_driver: Option<String>,
+    }
 
-/// `Config` of [`ContainerDetails`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub(super) struct ContainerConfig {
-    #[serde(deserialize_with = "lenient::value")]
-    pub(super) tty: Option<bool>,
-    #[serde(deserialize_with = "lenient::value")]
-    pub(super) open_stdin: Option<bool>,
-    #[serde(deserialize_with = "lenient::text")]
-    pub(super) image: Option<String>,
-    #[serde(deserialize_with = "lenient::pairs")]
-    pub(super) labels: Vec<(String, String)>,
-    #[serde(deserialize_with = "lenient::texts")]
-    pub(super) env: Vec<String>,
-    #[serde(deserialize_with = "lenient::list")]
-    pub(super) entrypoint: Vec<String>,
-    #[serde(deserialize_with = "lenient::list")]
-    pub(super) cmd: Vec<String>,
-    /// Keys such as `8000/tcp`, with empty objects.
-    #[serde(deserialize_with = "lenient::pairs")]
-    pub(super) exposed_ports: Vec<(String, PortBinding)>,
-}
+    /// An element of `/containers/json`.
+    pub(super) struct ContainerSummary {
+        id: Option<String>,
+        names: Vec<String>,
+        image: Option<String>,
+        /// Podman omits the entry point.
+        command: Option<String>,
+        /// Seconds since the epoch; Podman's native API returns a string.
+        created: Option<i64>,
+        state: Option<String>,
+        status: Option<String>,
+        labels: Vec<(String, String)>,
+        ports: Vec<PortSummary>,
+        network_settings: NetworkSettings,
+        size_rw: Option<i64>,
+    }
 
-/// `HostConfig` of [`ContainerDetails`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub(super) struct HostConfig {
-    #[serde(deserialize_with = "lenient::value")]
-    pub(super) log_config: LogConfig,
-    #[serde(deserialize_with = "lenient::number")]
-    pub(super) memory: Option<i64>,
-    #[serde(deserialize_with = "lenient::number")]
-    pub(super) nano_cpus: Option<i64>,
-    #[serde(deserialize_with = "lenient::number")]
-    pub(super) cpu_quota: Option<i64>,
-    #[serde(deserialize_with = "lenient::number")]
-    pub(super) cpu_period: Option<i64>,
-    #[serde(deserialize_with = "lenient::text")]
-    pub(super) cpuset_cpus: Option<String>,
-    #[serde(deserialize_with = "lenient::value")]
-    pub(super) auto_remove: Option<bool>,
-    #[serde(deserialize_with = "lenient::value")]
-    pub(super) restart_policy: RestartPolicy,
-    #[serde(deserialize_with = "lenient::pairs")]
-    pub(super) port_bindings: Vec<(String, Vec<PortBinding>)>,
-}
+    /// A port of [`ContainerSummary`].
+    pub(super) struct PortSummary {
+        #[serde(rename = "IP")]
+        address: Option<String>,
+        private_port: Option<i64>,
+        public_port: Option<i64>,
+        #[serde(rename = "Type")]
+        protocol: Option<String>,
+    }
 
-/// The host's side of a published port.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub(super) struct PortBinding {
-    #[serde(deserialize_with = "lenient::text")]
-    pub(super) host_ip: Option<String>,
-    #[serde(deserialize_with = "lenient::text")]
-    pub(super) host_port: Option<String>,
-}
+    /// `/containers/ID/json`.
+    pub(super) struct ContainerDetails {
+        id: Option<String>,
+        name: Option<String>,
+        created: Option<String>,
+        log_path: Option<String>,
+        restart_count: Option<i64>,
+        size_rw: Option<i64>,
+        state: StateDetails,
+        config: ContainerConfig,
+        host_config: HostConfig,
+        network_settings: NetworkSettings,
+    }
 
-/// `RestartPolicy` of [`HostConfig`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub(super) struct RestartPolicy {
-    #[serde(deserialize_with = "lenient::text")]
-    pub(super) name: Option<String>,
-}
+    /// `State` of [`ContainerDetails`].
+    pub(super) struct StateDetails {
+        status: Option<String>,
+        #[serde(rename = "OOMKilled")]
+        oom_killed: bool,
+        pid: Option<i64>,
+        exit_code: Option<i64>,
+        error: Option<String>,
+        started_at: Option<String>,
+        finished_at: Option<String>,
+        health: HealthDetails,
+    }
 
-/// `LogConfig` of [`HostConfig`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub(super) struct LogConfig {
-    #[serde(rename = "Type", deserialize_with = "lenient::text")]
-    pub(super) driver: Option<String>,
-    #[serde(deserialize_with = "lenient::text")]
-    pub(super) path: Option<String>,
-    #[serde(rename = "Config", deserialize_with = "lenient::pairs")]
-    pub(super) options: Vec<(String, String)>,
-}
+    /// `Health` of [`StateDetails`].
+    pub(super) struct HealthDetails {
+        status: Option<String>,
+        failing_streak: Option<i64>,
+        log: Vec<HealthEntry>,
+    }
 
-/// `NetworkSettings` of [`ContainerSummary`] and [`ContainerDetails`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub(super) struct NetworkSettings {
-    #[serde(deserialize_with = "lenient::pairs")]
-    pub(super) networks: Vec<(String, Network)>,
-}
+    /// One run of a health check.
+    pub(super) struct HealthEntry {
+        output: Option<String>,
+    }
 
-/// A container's endpoint in a network.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default)]
-pub(super) struct Network {
-    #[serde(rename = "IPAddress", deserialize_with = "lenient::text")]
-    pub(super) address: Option<String>,
-}
+    /// `Config` of [`ContainerDetails`].
+    pub(super) struct ContainerConfig {
+        tty: bool,
+        open_stdin: bool,
+        image: Option<String>,
+        labels: Vec<(String, String)>,
+        env: Vec<String>,
+        entrypoint: Vec<String>,
+        cmd: Vec<String>,
+        /// Keys such as `8000/tcp`, with empty objects.
+        exposed_ports: Vec<(String, PortBinding)>,
+    }
 
-/// A line of `/events`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default)]
-pub(super) struct EventLine {
-    #[serde(rename = "Type", deserialize_with = "lenient::text")]
-    pub(super) kind: Option<String>,
-    #[serde(rename = "Action", deserialize_with = "lenient::text")]
-    pub(super) action: Option<String>,
-    #[serde(deserialize_with = "lenient::text")]
-    pub(super) status: Option<String>,
-    #[serde(deserialize_with = "lenient::text")]
-    pub(super) id: Option<String>,
-    #[serde(rename = "Actor", deserialize_with = "lenient::value")]
-    pub(super) actor: Actor,
-    #[serde(deserialize_with = "lenient::number")]
-    pub(super) time: Option<i64>,
-    #[serde(rename = "timeNano", deserialize_with = "lenient::number")]
-    pub(super) time_nano: Option<i64>,
-    /// Podman's health check result. Docker appends it to the action.
-    #[serde(rename = "HealthStatus", deserialize_with = "lenient::text")]
-    pub(super) health_status: Option<String>,
-}
+    /// `HostConfig` of [`ContainerDetails`].
+    pub(super) struct HostConfig {
+        log_config: LogConfig,
+        memory: Option<i64>,
+        nano_cpus: Option<i64>,
+        cpu_quota: Option<i64>,
+        cpu_period: Option<i64>,
+        cpuset_cpus: Option<String>,
+        auto_remove: bool,
+        restart_policy: RestartPolicy,
+        port_bindings: Vec<(String, Vec<PortBinding>)>,
+    }
 
-/// `Actor` of [`EventLine`].
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default)]
-pub(super) struct Actor {
-    #[serde(rename = "ID", deserialize_with = "lenient::text")]
-    pub(super) id: Option<String>,
-    #[serde(rename = "Attributes", deserialize_with = "lenient::pairs")]
-    pub(super) attributes: Vec<(String, String)>,
-}
+    /// The host's side of a published port.
+    pub(super) struct PortBinding {
+        host_ip: Option<String>,
+        host_port: Option<String>,
+    }
 
-/// An engine's error: Docker has `message`, Podman `message` and `cause`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default)]
-pub(super) struct ApiError {
-    #[serde(deserialize_with = "lenient::text")]
-    pub(super) message: Option<String>,
+    /// `RestartPolicy` of [`HostConfig`].
+    pub(super) struct RestartPolicy {
+        name: Option<String>,
+    }
+
+    /// `LogConfig` of [`HostConfig`].
+    pub(super) struct LogConfig {
+        #[serde(rename = "Type")]
+        driver: Option<String>,
+        path: Option<String>,
+        #[serde(rename = "Config")]
+        options: Vec<(String, String)>,
+    }
+
+    /// `NetworkSettings` of [`ContainerSummary`] and [`ContainerDetails`].
+    pub(super) struct NetworkSettings {
+        networks: Vec<(String, Network)>,
+    }
+
+    /// A container's endpoint in a network.
+    pub(super) struct Network {
+        #[serde(rename = "IPAddress")]
+        address: Option<String>,
+    }
+
+    /// A line of `/events`.
+    pub(super) struct EventLine {
+        #[serde(rename = "Type")]
+        kind: Option<String>,
+        action: Option<String>,
+        #[serde(rename = "status")]
+        status: Option<String>,
+        #[serde(rename = "id")]
+        id: Option<String>,
+        actor: Actor,
+        #[serde(rename = "time")]
+        time: Option<i64>,
+        #[serde(rename = "timeNano")]
+        time_nano: Option<i64>,
+        /// Podman's health check result. Docker appends it to the action.
+        health_status: Option<String>,
+    }
+
+    /// `Actor` of [`EventLine`].
+    pub(super) struct Actor {
+        #[serde(rename = "ID")]
+        id: Option<String>,
+        attributes: Vec<(String, String)>,
+    }
+
+    /// An engine's error: Docker has `message`, Podman `message` and `cause`.
+    pub(super) struct ApiError {
+        #[serde(rename = "message")]
+        message: Option<String>,
+    }
 }
 
 #[cfg(test)]
