@@ -28,11 +28,13 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use chrono::DateTime;
 use hyper::http::response::Parts;
 use serde::de::DeserializeOwned;
 
 use super::address::Address;
 use super::api_types::{ApiError, SystemInfo, VersionInfo};
+use crate::base::event::Nanos;
 
 use connect::Dialer;
 pub use error::ClientError;
@@ -159,19 +161,18 @@ struct Identity {
 impl Identity {
     /// Reads Podman's headers. Its `/version` queries the package manager and every container, which takes half a second
     /// on an idle host. Returns `None` for other engines, and if negotiating needs the engine's oldest API version.
-    fn of_podman(ping: &Response) -> Option<Identity> {
-        let api = ApiVersion::parse(ping.header("api-version")?)?;
-        let version = ping.header("libpod-api-version")?.to_owned();
+    fn of_podman(ping: &Parts) -> Option<Identity> {
+        let api = ApiVersion::parse(header(ping, "api-version")?)?;
+        let version = header(ping, "libpod-api-version")?.to_owned();
         let identity = Identity { product: EngineProduct::Podman, version, api };
         (MIN_API_VERSION..=MAX_API_VERSION).contains(&api).then_some(identity)
     }
 
     /// Requests `/version`.
     async fn request(dialer: &Dialer, timeouts: Timeouts) -> Result<Identity, ClientError> {
-        let response =
-            request(dialer, timeouts, "/version", ReadTimeout::Enabled).await?.error_for_status().await?;
-        let (resource, host) = (response.body.resource.clone(), response.body.host.clone());
-        let info: VersionInfo = decode(&response.read_all(MAX_INFO_BYTES).await?, &host, &resource)?;
+        let mut body = get(dialer, timeouts, "/version", ReadTimeout::Enabled).await?;
+        let info: VersionInfo = body.read_json(MAX_INFO_BYTES).await?;
+        let ResponseBody { host, resource, .. } = body;
         let Some(theirs) = info.api_version.as_deref().and_then(ApiVersion::parse) else {
             let why = "the API version is missing".to_owned();
             return Err(ClientError::InvalidResponse { host, resource, why });
@@ -198,7 +199,7 @@ impl Client {
         let dialer = Dialer::new(address)?;
         let brief = Timeouts { read: timeouts.read.min(PING_TIMEOUT), ..timeouts };
         let from_ping = match request(&dialer, brief, "/_ping", ReadTimeout::Enabled).await {
-            Ok(response) => Identity::of_podman(&response),
+            Ok((head, _)) => Identity::of_podman(&head),
             Err(error @ (ClientError::Unreachable { .. } | ClientError::Timeout { .. })) => {
                 return Err(error);
             }
@@ -242,18 +243,16 @@ impl Client {
         self.inner.identity.api
     }
 
-    /// Requests a path without the version prefix, such as `/containers/ID/logs?stdout=1`. The response may have any
-    /// status; see [`Response::error_for_status`].
-    pub async fn get(&self, path: &str, wait: ReadTimeout) -> Result<Response, ClientError> {
+    /// Requests a path without the version prefix, such as `/containers/ID/logs?stdout=1`. A status other than 2xx
+    /// is an error, with the engine's message.
+    pub async fn get(&self, path: &str, wait: ReadTimeout) -> Result<ResponseBody, ClientError> {
         let path = format!("/v{}{path}", self.inner.identity.api);
-        request(&self.inner.dialer, self.timeouts, &path, wait).await
+        get(&self.inner.dialer, self.timeouts, &path, wait).await
     }
 
     /// Requests a path and decodes a JSON response of at most `limit` bytes.
     pub async fn get_json<T: DeserializeOwned>(&self, path: &str, limit: usize) -> Result<T, ClientError> {
-        let response = self.get(path, ReadTimeout::Enabled).await?.error_for_status().await?;
-        let (resource, host) = (response.body.resource.clone(), response.body.host.clone());
-        decode(&response.read_all(limit).await?, &host, &resource)
+        self.get(path, ReadTimeout::Enabled).await?.read_json(limit).await
     }
 
     /// Fetches the description of a container, image, network or volume; `None` if it does not exist.
@@ -276,21 +275,25 @@ fn negotiate_version(theirs: ApiVersion, their_min: ApiVersion) -> Option<ApiVer
     (theirs >= MIN_API_VERSION).then(|| theirs.min(MAX_API_VERSION).max(their_min))
 }
 
-fn decode<T: DeserializeOwned>(bytes: &[u8], host: &str, resource: &str) -> Result<T, ClientError> {
-    let invalid = |cause: serde_json::Error| ClientError::InvalidResponse {
-        host: host.to_owned(),
-        resource: resource.to_owned(),
-        why: cause.to_string(),
-    };
-    if let Err(first) = std::str::from_utf8(bytes) {
-        tracing::debug!(
-            resource,
-            at = first.valid_up_to(),
-            "container engine response contains invalid UTF-8"
-        );
-        return serde_json::from_str(&String::from_utf8_lossy(bytes)).map_err(invalid);
+fn header<'a>(head: &'a Parts, name: &str) -> Option<&'a str> {
+    head.headers.get(name)?.to_str().ok()
+}
+
+/// Like [`request`], but turns a status other than 2xx into the matching error.
+async fn get(
+    dialer: &Dialer,
+    timeouts: Timeouts,
+    path: &str,
+    wait: ReadTimeout,
+) -> Result<ResponseBody, ClientError> {
+    let (head, mut body) = request(dialer, timeouts, path, wait).await?;
+    if head.status.is_success() {
+        return Ok(body);
     }
-    serde_json::from_slice(bytes).map_err(invalid)
+    let text = body.read_start(MAX_ERROR_BYTES).await;
+    let api_error: ApiError = serde_json::from_slice(&text).unwrap_or_default();
+    let message = api_error.message.unwrap_or_else(|| String::from_utf8_lossy(&text).trim().to_owned());
+    Err(ClientError::from_status(body.host, body.resource, head.status.as_u16(), message))
 }
 
 async fn request(
@@ -298,7 +301,7 @@ async fn request(
     timeouts: Timeouts,
     path: &str,
     wait: ReadTimeout,
-) -> Result<Response, ClientError> {
+) -> Result<(Parts, ResponseBody), ClientError> {
     let (host, resource) = (dialer.address().to_string(), path.to_owned());
     let Ok(uri) = path.parse() else {
         let why = "the request path contains invalid characters".to_owned();
@@ -310,7 +313,9 @@ async fn request(
         return Err(ClientError::Timeout { host, resource, after: timeouts.read });
     };
     let (head, stream) = result.map_err(|cause| ClientError::from_http(&host, path, cause.into()))?;
-    Ok(Response { head, body: ResponseBody { stream, read_timeout, host, resource } })
+    let date =
+        header(&head, "date").and_then(|date| DateTime::parse_from_rfc2822(date).ok()?.timestamp_nanos_opt());
+    Ok((head, ResponseBody { date, stream, read_timeout, host, resource }))
 }
 
 /// Waits for at most `limit`, if there is one.
@@ -321,63 +326,10 @@ async fn with_timeout<T>(limit: Option<Duration>, future: impl Future<Output = T
     }
 }
 
-/// A response from the container engine.
-pub struct Response {
-    head: Parts,
-    /// The response body.
-    pub body: ResponseBody,
-}
-
-impl Response {
-    /// The HTTP status.
-    pub fn status(&self) -> u16 {
-        self.head.status.as_u16()
-    }
-
-    fn header(&self, name: &str) -> Option<&str> {
-        self.head.headers.get(name)?.to_str().ok()
-    }
-
-    /// The second in which the engine answered, by its own clock.
-    pub fn date(&self) -> Option<crate::base::event::Nanos> {
-        chrono::DateTime::parse_from_rfc2822(self.header("date")?).ok()?.timestamp_nanos_opt()
-    }
-
-    /// Turns a non-2xx response into the matching error, with the engine's message.
-    pub async fn error_for_status(self) -> Result<Response, ClientError> {
-        if (200..300).contains(&self.status()) {
-            return Ok(self);
-        }
-        let (status, host, resource) = (self.status(), self.body.host.clone(), self.body.resource.clone());
-        let text = self.read_start(MAX_ERROR_BYTES).await;
-        let api_error: ApiError = serde_json::from_slice(&text).unwrap_or_default();
-        let message = api_error.message.unwrap_or_else(|| String::from_utf8_lossy(&text).trim().to_owned());
-        Err(ClientError::from_status(host, resource, status, message))
-    }
-
-    /// The whole body, of at most `limit` bytes.
-    pub async fn read_all(mut self, limit: usize) -> Result<Vec<u8>, ClientError> {
-        let mut all = Vec::new();
-        while self.body.read(&mut all).await? {
-            if all.len() > limit {
-                let ResponseBody { host, resource, .. } = self.body;
-                return Err(ClientError::TooLarge { host, resource, limit });
-            }
-        }
-        Ok(all)
-    }
-
-    /// Reads up to `limit` bytes of the body, stopping at the first error.
-    pub async fn read_start(mut self, limit: usize) -> Vec<u8> {
-        let mut all = Vec::new();
-        while all.len() < limit && self.body.read(&mut all).await.unwrap_or(false) {}
-        all.truncate(limit);
-        all
-    }
-}
-
 /// A streamed response body. Dropping it closes the connection.
 pub struct ResponseBody {
+    /// The second in which the engine answered, by its own clock.
+    pub date: Option<Nanos>,
     stream: response::BodyStream,
     read_timeout: Option<Duration>,
     host: String,
@@ -385,6 +337,35 @@ pub struct ResponseBody {
 }
 
 impl ResponseBody {
+    /// The whole body, of at most `limit` bytes.
+    pub async fn read_all(&mut self, limit: usize) -> Result<Vec<u8>, ClientError> {
+        let mut all = Vec::new();
+        while self.read(&mut all).await? {
+            if all.len() > limit {
+                let (host, resource) = (self.host.clone(), self.resource.clone());
+                return Err(ClientError::TooLarge { host, resource, limit });
+            }
+        }
+        Ok(all)
+    }
+
+    /// Decodes the whole body. Bytes that are not UTF-8 are replaced.
+    async fn read_json<T: DeserializeOwned>(&mut self, limit: usize) -> Result<T, ClientError> {
+        let bytes = self.read_all(limit).await?;
+        serde_json::from_str(&String::from_utf8_lossy(&bytes)).map_err(|cause| {
+            let (host, resource) = (self.host.clone(), self.resource.clone());
+            ClientError::InvalidResponse { host, resource, why: cause.to_string() }
+        })
+    }
+
+    /// Reads up to `limit` bytes of the body, stopping at the first error.
+    pub async fn read_start(&mut self, limit: usize) -> Vec<u8> {
+        let mut all = Vec::new();
+        while all.len() < limit && self.read(&mut all).await.unwrap_or(false) {}
+        all.truncate(limit);
+        all
+    }
+
     /// Waits for data and appends it to `out`. Returns `false` at the end of the body. Cancel safe.
     pub async fn read(&mut self, out: &mut Vec<u8>) -> Result<bool, ClientError> {
         match with_timeout(self.read_timeout, self.stream.read(out)).await {

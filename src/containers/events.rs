@@ -220,12 +220,12 @@ impl Client {
             }
         }
         let wait = if until.is_some() { ReadTimeout::Enabled } else { ReadTimeout::Disabled };
-        let response = self.get(&path, wait).await?.error_for_status().await?;
+        let body = self.get(&path, wait).await?;
 
         let may_replay = self.product() == EngineProduct::Podman && replays_events(self.version());
         let reader = ContainerEvents {
-            seen: may_replay.then(|| SeenEvents::new(since.or(response.date()))),
-            body: response.body,
+            seen: may_replay.then(|| SeenEvents::new(since.or(body.date))),
+            body,
             pending: Vec::new(),
             scanned: 0,
             skipping: false,

@@ -119,11 +119,8 @@ fn matches_program(one: &Deployment) -> bool {
 /// Whether the start of a log's last `tail` lines contains an MCP marker. `false` if they cannot be read.
 async fn matches_log(client: &Client, id: &str, tail: &str) -> bool {
     let path = format!("/containers/{}/logs?stdout=1&stderr=1&tail={tail}", percent_encode(id));
-    let read = async {
-        let response = client.get(&path, ReadTimeout::Enabled).await.ok()?.error_for_status().await.ok()?;
-        Some(response.read_start(BYTES).await)
-    };
-    let text = read.await.unwrap_or_default();
+    let Ok(mut body) = client.get(&path, ReadTimeout::Enabled).await else { return false };
+    let text = body.read_start(BYTES).await;
     let text = String::from_utf8_lossy(&text);
     MARKERS.iter().any(|mark| text.contains(mark))
 }

@@ -262,9 +262,7 @@ fn error_statuses_are_distinguished() {
     let client = connect(&engine);
     for status in [404, 409, 501, 500, 304] {
         let path = format!("/containers/{status}/logs?stdout=1");
-        let answer = block_on(client.get(&path, ReadTimeout::Enabled)).unwrap();
-        assert_eq!(answer.status(), status);
-        let error = block_on(answer.error_for_status()).err().unwrap();
+        let error = block_on(client.get(&path, ReadTimeout::Enabled)).err().unwrap();
         let right = match status {
             404 => matches!(error, ClientError::NotFound { .. }),
             409 => matches!(error, ClientError::Conflict { .. }),
@@ -295,17 +293,17 @@ fn responses_have_time_and_size_limits_unless_followed() {
     block_on(async {
         let mut text = Vec::new();
         let mut answer = client.get("/silent", ReadTimeout::Enabled).await.unwrap();
-        assert!(answer.body.read(&mut text).await.unwrap());
-        assert!(matches!(answer.body.read(&mut text).await, Err(ClientError::Timeout { .. })));
+        assert!(answer.read(&mut text).await.unwrap());
+        assert!(matches!(answer.read(&mut text).await, Err(ClientError::Timeout { .. })));
         let mut answer = client.get("/silent", ReadTimeout::Disabled).await.unwrap();
-        assert!(answer.body.read(&mut text).await.unwrap());
+        assert!(answer.read(&mut text).await.unwrap());
         assert_eq!(text, b"hellohello");
         // Longer than the read timeout.
-        let next = tokio::time::timeout(Duration::from_millis(1500), answer.body.read(&mut text)).await;
+        let next = tokio::time::timeout(Duration::from_millis(1500), answer.read(&mut text)).await;
         assert!(next.is_err(), "a stream that is followed may be silent");
         let mut answer = client.get("/cut", ReadTimeout::Disabled).await.unwrap();
-        assert!(answer.body.read(&mut text).await.unwrap());
-        assert!(matches!(answer.body.read(&mut text).await, Err(ClientError::Disconnected { .. })));
+        assert!(answer.read(&mut text).await.unwrap());
+        assert!(matches!(answer.read(&mut text).await, Err(ClientError::Disconnected { .. })));
         let large = client.get_json::<Value>("/large", 100_001).await;
         assert!(matches!(large, Err(ClientError::TooLarge { limit: 100_001, .. })), "{large:?}");
         assert!(client.get_json::<Value>("/large", 100_002).await.is_ok());

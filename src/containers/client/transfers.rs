@@ -62,7 +62,7 @@ impl Client {
         out: mpsc::Sender<Vec<u8>>,
     ) -> Result<(), ClientError> {
         let path = format!("/containers/{}/archive?path={}", percent_encode(id), percent_encode(path));
-        let mut body = self.get(&path, ReadTimeout::Enabled).await?.error_for_status().await?.body;
+        let mut body = self.get(&path, ReadTimeout::Enabled).await?;
         loop {
             let mut bytes = Vec::new();
             let has_more = body.read(&mut bytes).await?;

@@ -620,8 +620,8 @@ impl ApiReader {
         let known = self.cursor.streams;
         let since = to_seconds(known.latest.saturating_sub(RESUME_OVERLAP));
         let path = format!("{log}&since={since}");
-        let request = async { client.get(&path, ReadTimeout::Enabled).await?.error_for_status().await };
-        let body = self.sender.with_heartbeats(&known, request).await?.ok()?.body;
+        let request = client.get(&path, ReadTimeout::Enabled);
+        let body = self.sender.with_heartbeats(&known, request).await?.ok()?;
         self.cursor.begin(true, false);
         Some(body)
     }
@@ -740,8 +740,7 @@ impl ApiReader {
         let wait = if attempt.follows { ReadTimeout::Disabled } else { ReadTimeout::Enabled };
         attempt.path += if attempt.follows { "&follow=1" } else { "" };
         let request = attempt.client.get(&attempt.path, wait);
-        let Some(response) = self.sender.with_heartbeats(&known, request).await else { return Ok(None) };
-        Ok(Some(response?.error_for_status().await?.body))
+        self.sender.with_heartbeats(&known, request).await.transpose()
     }
 
     /// Reads a response, and then the standby or tail responses that continue it.
@@ -984,9 +983,9 @@ async fn open_with_standby(
 ) -> Option<(ResponseBody, StandbyResponse)> {
     let standby = StandbyResponse::open(client, log).await?;
     let path = format!("{log}{}", since_query(since));
-    let history = async { client.get(&path, ReadTimeout::Disabled).await?.error_for_status().await };
+    let history = client.get(&path, ReadTimeout::Disabled);
     let history = tokio::time::timeout(OPEN_TIMEOUT, history).await.ok()?.ok()?;
-    Some((history.body, standby))
+    Some((history, standby))
 }
 
 /// Requests the last record of a log, unless it is from before `since`.
@@ -996,8 +995,7 @@ async fn request_last_record(
     since: Option<Nanos>,
 ) -> Result<Vec<u8>, ClientError> {
     let path = format!("{log}&tail=1{}", since_query(since));
-    let response = client.get(&path, ReadTimeout::Enabled).await?;
-    response.error_for_status().await?.read_all(MAX_PROBE_BYTES).await
+    client.get(&path, ReadTimeout::Enabled).await?.read_all(MAX_PROBE_BYTES).await
 }
 
 /// The query parameter for a start time.

@@ -56,8 +56,8 @@ impl StandbyResponse {
     }
 
     async fn request(client: &Client, log: &str, tail: u32) -> Result<StandbyResponse, ClientError> {
-        let response = client.get(&format!("{log}&follow=1&tail={tail}"), ReadTimeout::Disabled).await?;
-        Ok(StandbyResponse { body: response.error_for_status().await?.body, buffered: Vec::new() })
+        let body = client.get(&format!("{log}&follow=1&tail={tail}"), ReadTimeout::Disabled).await?;
+        Ok(StandbyResponse { body, buffered: Vec::new() })
     }
 }
 

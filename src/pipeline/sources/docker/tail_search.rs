@@ -43,8 +43,7 @@ impl TailSearch {
         let mut splitter = self.splitter();
 
         BacklogEnd::start(async move {
-            let response = client.get(&path, ReadTimeout::Enabled).await.ok()?;
-            let body = response.error_for_status().await.ok()?.read_all(limit).await.ok()?;
+            let body = client.get(&path, ReadTimeout::Enabled).await.ok()?.read_all(limit).await.ok()?;
 
             let mut cursor = ReplayCursor::default();
             let mut records = Vec::new();
@@ -122,6 +121,5 @@ impl TailSearch {
 async fn request(client: &Client, log: &str, lines: u64, follows: bool) -> Option<ResponseBody> {
     let (follow, timeout) =
         if follows { ("&follow=1", ReadTimeout::Disabled) } else { ("", ReadTimeout::Enabled) };
-    let response = client.get(&format!("{log}&tail={lines}{follow}"), timeout).await.ok()?;
-    Some(response.error_for_status().await.ok()?.body)
+    client.get(&format!("{log}&tail={lines}{follow}"), timeout).await.ok()
 }
