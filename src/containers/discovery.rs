@@ -186,36 +186,6 @@ impl Environment {
     }
 }
 
-/// Where the candidate addresses came from.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ChosenBy {
-    /// The argument `--host`, or the setting `host`.
-    Host,
-    /// The variable `DOCKER_HOST`.
-    DockerHost,
-    /// Podman's variable `CONTAINER_HOST`.
-    ContainerHost,
-    /// The Docker context named by `DOCKER_CONTEXT`.
-    DockerContext(String),
-    /// Docker's current context.
-    CurrentContext(String),
-    /// No explicit choice: the default socket paths.
-    DefaultSockets,
-}
-
-impl fmt::Display for ChosenBy {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            ChosenBy::Host => f.write_str("--host"),
-            ChosenBy::DockerHost => f.write_str("DOCKER_HOST"),
-            ChosenBy::ContainerHost => f.write_str("CONTAINER_HOST"),
-            ChosenBy::DockerContext(name) => write!(f, "DOCKER_CONTEXT={name}"),
-            ChosenBy::CurrentContext(name) => write!(f, "Docker's current context '{name}'"),
-            ChosenBy::DefaultSockets => f.write_str("the default sockets"),
-        }
-    }
-}
-
 /// An address that was tried and failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FailedCandidate {
@@ -230,8 +200,8 @@ pub struct FailedCandidate {
 /// No container engine responded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct NotFound {
-    /// Where the addresses came from.
-    pub by: ChosenBy,
+    /// The flag, variable or context that has set the address; `None` for the default sockets.
+    pub by: Option<String>,
     /// Every address tried, in order.
     pub tried: Vec<FailedCandidate>,
 }
@@ -239,8 +209,8 @@ pub struct NotFound {
 impl fmt::Display for NotFound {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.by {
-            ChosenBy::DefaultSockets => f.write_str("cannot reach a container engine")?,
-            by => write!(f, "cannot reach the container engine set by {by}")?,
+            None => f.write_str("cannot reach a container engine")?,
+            Some(by) => write!(f, "cannot reach the container engine set by {by}")?,
         }
         for FailedCandidate { address: place, why, .. } in &self.tried {
             write!(f, "\n  {place}: {why}")?;
@@ -258,24 +228,22 @@ impl fmt::Display for NotFound {
     }
 }
 
-/// The addresses to try, in order of preference, and where they came from.
+/// The addresses to try, in order of preference, and [where they came from](NotFound::by).
 pub fn candidates(
     choice: &EngineChoice,
     env: &Environment,
-) -> (ChosenBy, Vec<Result<Address, FailedCandidate>>) {
-    let one = |by: ChosenBy, text: &str, read: Result<Address, String>| {
+) -> (Option<String>, Vec<Result<Address, FailedCandidate>>) {
+    let one = |by: &str, text: &str, read: Result<Address, String>| {
         let read = read.map_err(|why| FailedCandidate { address: text.to_owned(), why, advice: None });
-        (by, vec![read])
+        (Some(by.to_owned()), vec![read])
     };
     // Podman requires a URL. Other programs use this variable for a host name.
     let podman_host = env.get("CONTAINER_HOST").filter(|text| text.contains("://"));
-    let podman = |text| one(ChosenBy::ContainerHost, text, Address::parse(text, None));
+    let podman = |text| one("CONTAINER_HOST", text, Address::parse(text, None));
     if let (Some(text), None, Some(EngineProduct::Podman)) = (podman_host, &choice.host, choice.product) {
         return podman(text);
     }
-    for (by, text) in
-        [(ChosenBy::Host, choice.host.as_deref()), (ChosenBy::DockerHost, env.get("DOCKER_HOST"))]
-    {
+    for (by, text) in [("--host", choice.host.as_deref()), ("DOCKER_HOST", env.get("DOCKER_HOST"))] {
         if let Some(text) = text {
             return one(by, text, Address::parse(text, env.tls()));
         }
@@ -284,11 +252,11 @@ pub fn candidates(
         // The `default` context is the same as no context.
         let context = env.get("DOCKER_CONTEXT");
         if let Some(name) = context.filter(|name| *name != "default") {
-            return one(ChosenBy::DockerContext(name.to_owned()), name, docker_context::address(&dir, name));
+            return one(&format!("DOCKER_CONTEXT={name}"), name, docker_context::address(&dir, name));
         }
         if let Some(name) = docker_context::current(&dir).filter(|_| context.is_none()) {
             let read = docker_context::address(&dir, &name);
-            return one(ChosenBy::CurrentContext(name.clone()), &name, read);
+            return one(&format!("Docker's current context '{name}'"), &name, read);
         }
     }
     if let (Some(text), None) = (podman_host, choice.product) {
@@ -300,7 +268,7 @@ pub fn candidates(
     paths.push(PathBuf::from("/run/podman/podman.sock"));
     paths.extend(runtime.iter().map(|dir| dir.join("podman/podman.sock")));
     paths.extend(env.podman_machine_sockets());
-    (ChosenBy::DefaultSockets, paths.into_iter().map(|path| Ok(Address::Unix(path))).collect())
+    (None, paths.into_iter().map(|path| Ok(Address::Unix(path))).collect())
 }
 
 /// Connects to the first container engine that responds. Needs a tokio runtime.

@@ -11,7 +11,7 @@ fn describe_candidates(wanted: &EngineChoice, env: &Environment) -> (String, Vec
         Ok(address) => address.to_string(),
         Err(tried) => format!("{}: {}", tried.address, tried.why),
     });
-    (by.to_string(), places.collect())
+    (by.unwrap_or_else(|| "the default sockets".to_owned()), places.collect())
 }
 
 #[test]
@@ -82,7 +82,7 @@ fn error_lists_each_address_and_deduplicates_advice() {
     let denied = unreachable(std::io::ErrorKind::PermissionDenied);
     let missing = unreachable(std::io::ErrorKind::NotFound);
     let error = NotFound {
-        by: ChosenBy::DefaultSockets,
+        by: None,
         tried: vec![
             describe_failure(&address("/var/run/docker.sock"), &denied),
             describe_failure(&address("/run/podman/podman.sock"), &missing),

@@ -99,13 +99,12 @@ fn screen(found: &Result<HostSummary, NotFound>, in_checkout: bool) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use mcpp::containers::discovery::ChosenBy;
 
     #[test]
     fn overview_suggests_three_commands_with_or_without_engine() {
         let place = "unix:///var/run/docker.sock".to_owned();
         let tried = FailedCandidate { address: place, why: "no such socket".into(), advice: None };
-        let not_found = NotFound { by: ChosenBy::DefaultSockets, tried: vec![tried; 4] };
+        let not_found = NotFound { by: None, tried: vec![tried; 4] };
         let without = screen(&Err(not_found), true);
         assert!(without.contains("none found\n           unix:///var/run/docker.sock: no such"), "{without}");
         let line = "Docker Engine 20.10.24 (API 1.41) at unix:///run/x.sock";
