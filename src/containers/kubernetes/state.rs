@@ -64,6 +64,7 @@ pub(super) struct ControllerEntry {
 }
 
 /// The watched objects of a cluster.
+#[derive(Default)]
 pub struct ClusterState {
     /// The user's choice of the server's container.
     pub(super) chosen: Option<String>,
@@ -87,20 +88,7 @@ pub struct ClusterState {
 
 impl ClusterState {
     pub(crate) fn new(chosen: Option<String>) -> ClusterState {
-        let (pods, deleted, controllers, warnings, failures) = Default::default();
-        ClusterState {
-            chosen,
-            exclusions: PodExclusions::default(),
-            pods,
-            deleted,
-            controllers,
-            warnings,
-            failures,
-            last_labels: BTreeMap::new(),
-            version: 1,
-            controllers_version: 0,
-            clock: 0,
-        }
+        ClusterState { chosen, version: 1, ..ClusterState::default() }
     }
 
     /// Grows with every change to a pod or controller. It is never 0.

@@ -196,6 +196,7 @@ fn report_reconnect(follow: &FollowStatus, health: &SourceHealth) {
 }
 
 /// State of a selected or possibly selected container.
+#[derive(Default)]
 struct KnownContainer {
     deployment: Deployment,
     /// If false, the metadata comes only from an event or the list.
@@ -220,18 +221,7 @@ struct KnownContainer {
 
 impl KnownContainer {
     fn new(deployment: Deployment) -> KnownContainer {
-        KnownContainer {
-            deployment,
-            inspected: false,
-            expected_path: None,
-            has_started: false,
-            lifecycle: None,
-            attached: false,
-            is_unreadable: false,
-            counted: false,
-            ended: false,
-            history: RecentEvents::default(),
-        }
+        KnownContainer { deployment, ..KnownContainer::default() }
     }
 
     fn set_followed(&mut self, followed: bool, follow: &FollowStatus) {

@@ -69,7 +69,8 @@ pub(crate) fn reserve(out: &mut Vec<u8>, more: usize) -> std::io::Result<()> {
 }
 
 /// Numbers the records of a stream that share an engine time, from 0.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(transparent)]
 struct Ordinals {
     last: [(Nanos, u64); 3],
 }
@@ -94,18 +95,6 @@ impl Ordinals {
             .last
             .map(|(time, ordinal)| if time == NO_TIME { (time, u64::MAX) } else { (time, ordinal) });
         Ordinals { last }
-    }
-
-    fn save(&self) -> serde_json::Value {
-        self.last.iter().map(|(time, ordinal)| serde_json::json!([time, ordinal])).collect()
-    }
-
-    fn restore(saved: &serde_json::Value) -> Option<Ordinals> {
-        let mut last = <[(Nanos, u64); 3]>::default();
-        for (at, slot) in last.iter_mut().enumerate() {
-            *slot = (saved.get(at)?.get(0)?.as_i64()?, saved.get(at)?.get(1)?.as_u64()?);
-        }
-        Some(Ordinals { last })
     }
 }
 

@@ -36,7 +36,7 @@ impl StageState for ContainerLogState {
         json!({
             "version": 1,
             "last": self.last_time,
-            "ordinals": self.ordinals.save(),
+            "ordinals": self.ordinals,
             "parts": self.parts.save(),
         })
     }
@@ -46,7 +46,7 @@ impl StageState for ContainerLogState {
             Some(ContainerLogState {
                 clock: TimeReader::default(),
                 last_time: saved["last"].as_i64()?,
-                ordinals: Ordinals::restore(&saved["ordinals"])?,
+                ordinals: serde_json::from_value(saved["ordinals"].clone()).ok()?,
                 parts: PartialLines::restore(&saved["parts"])?,
             })
         };

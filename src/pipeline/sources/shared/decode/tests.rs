@@ -23,7 +23,7 @@ fn ordinals_count_equal_times_of_a_stream() {
     assert_eq!(ordinals.next(OutputStream::Stdout, 7), 0);
     assert_eq!(ordinals.next(OutputStream::Stdout, 7), 1);
     assert_eq!(ordinals.next(OutputStream::Stderr, 7), 0);
-    let mut ordinals = Ordinals::restore(&ordinals.save()).unwrap();
+    let mut ordinals: Ordinals = serde_json::from_value(serde_json::json!(ordinals)).unwrap();
     assert_eq!(ordinals.next(OutputStream::Stdout, 7), 2);
     assert_eq!(ordinals.next(OutputStream::Stdout, 8), 0);
     assert_eq!(ordinals.next(OutputStream::None, NO_TIME), 0);
