@@ -1174,11 +1174,8 @@ impl Supervisor {
             identity: Identity::Container,
             origin: SharedOrigin::new(origin.clone()),
         };
-        let seq = saved.as_ref().map_or(0, |saved| saved.seq);
-        let mut partition_sender = sender.open(
-            partition,
-            PartitionStart { decoder, saved: saved.map(Box::new), seq, start: position.clone() },
-        );
+        let start = PartitionStart::resuming(decoder, saved, position.clone());
+        let mut partition_sender = sender.open(partition, start);
         let mut ended = position.clone();
         ended["ended"] = true.into();
         partition_sender.send_marker(unix_now(), ended.clone(), FlushReason::ContainerExit);

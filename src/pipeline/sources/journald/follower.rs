@@ -112,13 +112,7 @@ impl Follower {
             identity: Identity::Content,
             origin: Arc::default(),
         };
-        let seq = saved.as_ref().map_or(0, |saved| saved.seq);
-        let start = PartitionStart {
-            decoder: Arc::new(decoder),
-            seq,
-            saved: saved.map(Box::new),
-            start: json!(position),
-        };
+        let start = PartitionStart::resuming(Arc::new(decoder), saved, json!(position));
         let mut partition = sender.open(id, start);
         if may_start_elsewhere {
             // A sink that was ahead must not skip other entries than those that it has.

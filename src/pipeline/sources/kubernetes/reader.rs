@@ -121,12 +121,8 @@ impl RunReader {
         let may_skip = saved.is_none() && !matches!(expectation, Expectation::From(_));
         let backlog_limit = shared.sender.backlog_limit().filter(|_| may_skip).zip(Some(decoder.clone()));
 
-        let start = PartitionStart {
-            decoder,
-            seq: saved.as_ref().map_or(0, |saved| saved.seq),
-            saved: saved.map(Box::new),
-            start: json!(RunPosition { run: name.clone(), ..RunPosition::default() }),
-        };
+        let beginning = json!(RunPosition { run: name.clone(), ..RunPosition::default() });
+        let start = PartitionStart::resuming(decoder, saved, beginning);
         let id = PartitionId {
             key: name.key(),
             name: name.shown(),

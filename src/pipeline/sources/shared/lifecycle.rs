@@ -237,7 +237,6 @@ async fn forward(source: &SourceSender, open: &mut OpenPartitions, record: Lifec
             let saved = source.resume(&key);
             let last =
                 saved.as_ref().and_then(|saved| saved.position.get()["life"].as_i64()).unwrap_or(i64::MIN);
-            let seq = saved.as_ref().map_or(0, |saved| saved.seq);
             let origin = record.origin.clone().unwrap_or_else(|| Origin {
                 deployment: Some(record.name.clone()),
                 container: Some(record.id.clone()),
@@ -251,12 +250,7 @@ async fn forward(source: &SourceSender, open: &mut OpenPartitions, record: Lifec
                 origin: SharedOrigin::new(origin),
             };
             let start = json!({ "life": i64::MIN });
-            let opened = PartitionStart {
-                decoder: Arc::new(LifecycleDecoder),
-                saved: saved.map(Box::new),
-                seq,
-                start,
-            };
+            let opened = PartitionStart::resuming(Arc::new(LifecycleDecoder), saved, start);
             (source.open(partition, opened), last)
         }
     };

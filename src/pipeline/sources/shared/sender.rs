@@ -118,6 +118,18 @@ pub struct PartitionStart {
     pub start: Value,
 }
 
+impl PartitionStart {
+    /// Continues after the saved state, or else begins with the first record, at `start`.
+    pub fn resuming(
+        decoder: Arc<dyn DynDecoder>,
+        saved: Option<SavedPartition>,
+        start: Value,
+    ) -> PartitionStart {
+        let seq = saved.as_ref().map_or(0, |saved| saved.seq);
+        PartitionStart { decoder, saved: saved.map(Box::new), seq, start }
+    }
+}
+
 /// Learns about partitions before they are read, as a time-ordered merge requires.
 pub trait PartitionObserver: Send + Sync {
     /// Called when a partition opens, with its number in this run, its key, and its start position if it has no saved
