@@ -64,7 +64,6 @@ use crate::containers::events::to_seconds;
 use crate::containers::{Client, ClientError, Deployment, EngineProduct};
 use crate::pipeline::sources::shared::decode::{DockerStream, StreamPositions, drop_before};
 use crate::pipeline::sources::shared::file_reader::container_seed;
-use crate::pipeline::sources::shared::lifecycle::report_gap;
 use crate::pipeline::sources::shared::{DynDecoder, PartitionStart};
 
 mod stop;
@@ -496,8 +495,7 @@ impl ApiReader {
 
     fn report_gap(&self, cause: GapCause, text: String) {
         let origin = self.sender.inner.partition().origin.origin.clone();
-        let (progress, lifecycle) = (self.shared.sender.progress(), self.shared.lifecycle.as_ref());
-        report_gap(progress, cause, lifecycle, &self.id, self.name(), Some(origin), text);
+        self.shared.report_gap(cause, &self.id, self.name(), origin, text);
     }
 
     fn count_truncated(&mut self) {

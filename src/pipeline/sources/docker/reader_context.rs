@@ -7,9 +7,11 @@ use std::time::Duration;
 
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
-use crate::base::event::Nanos;
+use crate::base::event::{Nanos, Origin};
+use crate::base::telemetry::follow_status::FollowStatus;
+use crate::base::telemetry::read_counters::GapCause;
 use crate::containers::Client;
-use crate::pipeline::sources::shared::lifecycle::LifecycleSender;
+use crate::pipeline::sources::shared::lifecycle::{LifecycleSender, report_gap};
 use crate::pipeline::sources::shared::{Shutdown, SourceSender};
 
 /// Containers read concurrently in `once` mode; each uses a connection to the container engine.
@@ -55,6 +57,16 @@ impl ReaderContext {
                 Err(_) => {}
             }
         }
+    }
+
+    /// The counters and notices of followed containers.
+    pub(super) fn follow(&self) -> &FollowStatus {
+        &self.sender.progress().follow
+    }
+
+    /// Reports lines of a container that are lost.
+    pub(super) fn report_gap(&self, cause: GapCause, id: &str, name: &str, origin: Origin, text: String) {
+        report_gap(self.sender.progress(), cause, self.lifecycle.as_ref(), id, name, Some(origin), text);
     }
 
     /// The most recently connected client.

@@ -57,7 +57,7 @@ use crate::pipeline::sources::shared::file_reader::{
 };
 use crate::pipeline::sources::shared::last_read::UnreadText;
 use crate::pipeline::sources::shared::lifecycle::{
-    LifecycleSender, lifecycle_container, lifecycle_key, lifecycle_name, report_gap, saved_event_time,
+    LifecycleSender, lifecycle_container, lifecycle_key, lifecycle_name, saved_event_time,
 };
 use crate::pipeline::sources::shared::start_times::{SelectionKey, SelectionStart, StartTimes};
 use crate::pipeline::sources::shared::{
@@ -112,7 +112,6 @@ pub(super) async fn run(
     if lost {
         report_reconnect(&sender.progress().follow, &health);
     }
-    let lifecycle = source.events.then(|| LifecycleSender::new(sender.clone()));
     let shared = Arc::new(ReaderContext {
         client: Mutex::new(client),
         shutdown: shutdown.clone(),
@@ -120,7 +119,7 @@ pub(super) async fn run(
         live: mode.live,
         max_line_bytes: source.max_line_bytes,
         since: source.since,
-        lifecycle: lifecycle.clone(),
+        lifecycle: source.events.then(|| LifecycleSender::new(sender.clone())),
         sender: sender.clone(),
         read_permits: Semaphore::new(MAX_CONCURRENT_READS),
         standby_permits: Arc::new(Semaphore::new(MAX_STANDBY_CONTAINERS)),
@@ -146,14 +145,13 @@ pub(super) async fn run(
         draining: Vec::new(),
         readers: JoinSet::new(),
         file_reader: None,
-        last_event_time: lifecycle.as_ref().and_then(|_| saved_event_time(&sender)),
+        last_event_time: shared.lifecycle.as_ref().and_then(|_| saved_event_time(&sender)),
         is_watching: false,
         chosen: 0,
         read: 0,
         unreadable: Vec::new(),
         source,
         mode,
-        lifecycle,
         shared,
     };
     if mode.once {
@@ -302,7 +300,6 @@ struct Supervisor {
     draining: Vec<DrainingContainer>,
     readers: JoinSet<ReadOutcome>,
     file_reader: Option<JoinHandle<Result<(), SourceError>>>,
-    lifecycle: Option<LifecycleSender>,
     /// Time of the latest container event.
     last_event_time: Option<Nanos>,
     /// Whether the containers are listed, and their events arrive.
@@ -377,7 +374,7 @@ impl Supervisor {
             };
             tracing::warn!(why, "lost the connection to the container engine; waiting for it");
             health.set_failure(Some(format!("lost the connection to the container engine: {why}")));
-            self.shared.sender.progress().follow.push_notice(FollowNotice::EngineLost(why));
+            self.shared.follow().push_notice(FollowNotice::EngineLost(why));
             // The connection may have failed before the first listing; do not keep the pipeline waiting.
             self.shared.sender.ready();
             let client = loop {
@@ -389,7 +386,7 @@ impl Supervisor {
                 }
             };
             *self.shared.client.lock().unwrap_or_else(|e| e.into_inner()) = client;
-            report_reconnect(&self.shared.sender.progress().follow, health);
+            report_reconnect(self.shared.follow(), health);
             failpoint::point("docker-engine-back");
         }
     }
@@ -474,7 +471,7 @@ impl Supervisor {
     }
 
     fn report_file_gap(&self, lost: GapReport) {
-        let Some(lifecycle) = &self.lifecycle else { return };
+        let Some(lifecycle) = &self.shared.lifecycle else { return };
         let GapReport { key, name, origin, gap } = lost;
         let known = self.known.get(&key).map(|known| &known.deployment);
         let (name, origin) = known.map_or((name, origin), |one| (one.name.clone(), one.to_origin()));
@@ -584,9 +581,9 @@ impl Supervisor {
                     // Its start event may have been missed.
                     known.notify_reader();
                     if one.state == ContainerState::Running {
-                        known.mark_running(&self.shared.sender.progress().follow);
+                        known.mark_running(self.shared.follow());
                     } else {
-                        known.set_followed(false, &self.shared.sender.progress().follow);
+                        known.set_followed(false, self.shared.follow());
                     }
                 }
                 _ => new.push(one),
@@ -683,7 +680,7 @@ impl Supervisor {
         let origin = |origin| {
             SharedOrigin::with_replicas(origin, self.proxies.observed(id), self.proxies.replicas_of(id))
         };
-        if self.lifecycle.is_some() {
+        if self.shared.lifecycle.is_some() {
             self.shared.sender.rename(&lifecycle_key(id), &lifecycle_name(name), origin(own.clone()));
         }
         if known.attached {
@@ -723,14 +720,10 @@ impl Supervisor {
             at_start && matches!(known.deployment.state, ContainerState::Exited | ContainerState::Dead);
         known.set_followed(
             known.has_started || known.deployment.state == ContainerState::Running,
-            &self.shared.sender.progress().follow,
+            self.shared.follow(),
         );
         if !at_start {
-            self.shared
-                .sender
-                .progress()
-                .follow
-                .push_notice(FollowNotice::Joined(known.deployment.name.clone()));
+            self.shared.follow().push_notice(FollowNotice::Joined(known.deployment.name.clone()));
         }
         self.chosen += 1;
         self.update_origins(id);
@@ -848,14 +841,10 @@ impl Supervisor {
             ContainerAction::Die => {
                 self.files.add_run_boundary(id, RunBoundary::End(run_end_time(&event)));
                 if let Some(known) = self.known.get_mut(id).filter(|known| known.attached) {
-                    known.set_followed(false, &self.shared.sender.progress().follow);
+                    known.set_followed(false, self.shared.follow());
                     known.ended = true;
                     let name = known.deployment.name.clone();
-                    self.shared
-                        .sender
-                        .progress()
-                        .follow
-                        .push_notice(FollowNotice::Exited(name, event.exit_code()));
+                    self.shared.follow().push_notice(FollowNotice::Exited(name, event.exit_code()));
                 }
             }
             ContainerAction::Rename => match &event.name {
@@ -868,7 +857,7 @@ impl Supervisor {
             },
             _ => {}
         }
-        if let (Some(lifecycle), Some(known)) = (&self.lifecycle, self.known.get_mut(id)) {
+        if let (Some(lifecycle), Some(known)) = (&self.shared.lifecycle, self.known.get_mut(id)) {
             lifecycle.send(&event, &known.deployment, &mut known.history, self.shared.client().omits_stops());
         }
         if event.action == ContainerAction::Destroy {
@@ -887,11 +876,7 @@ impl Supervisor {
         known.deployment.rename(name);
         self.files.rename(&known.deployment);
         if known.attached {
-            self.shared
-                .sender
-                .progress()
-                .follow
-                .push_notice(FollowNotice::Renamed(old, known.deployment.name.clone()));
+            self.shared.follow().push_notice(FollowNotice::Renamed(old, known.deployment.name.clone()));
         }
         self.update_origins(id);
     }
@@ -914,7 +899,7 @@ impl Supervisor {
         known.has_started = true;
         if known.attached {
             known.notify_reader();
-            known.mark_running(&self.shared.sender.progress().follow);
+            known.mark_running(self.shared.follow());
             self.files.add_run_boundary(id, RunBoundary::Start);
         } else if self.can_start_reading(id) {
             self.start_reading(id, false);
@@ -1021,17 +1006,11 @@ impl Supervisor {
             self.start_reading(id, false);
         } else if known.has_started {
             let deployment = &known.deployment;
-            let text =
-                format!("{} was removed before its log could be opened: all its output", deployment.name);
-            report_gap(
-                self.shared.sender.progress(),
-                GapCause::Removal,
-                self.lifecycle.as_ref(),
-                id,
-                &deployment.name,
-                Some(deployment.to_origin()),
-                text + " is lost",
+            let text = format!(
+                "{} was removed before its log could be opened: all its output is lost",
+                deployment.name
             );
+            self.shared.report_gap(GapCause::Removal, id, &deployment.name, deployment.to_origin(), text);
             if let Some(known) = self.known.get_mut(id) {
                 known.attached = true;
             }
@@ -1041,14 +1020,14 @@ impl Supervisor {
     fn remove(&mut self, id: &str) {
         self.take_early_file(id);
         let Some(mut known) = self.known.remove(id) else { return };
-        known.set_followed(false, &self.shared.sender.progress().follow);
+        known.set_followed(false, self.shared.follow());
         if let Some(process) = &known.lifecycle {
             process.send_modify(|process| process.removed = true);
         }
         let (api_reader, file_reader) = (known.lifecycle, self.files.remove(id));
         self.draining.push(DrainingContainer { id: id.to_owned(), api_reader, file_reader });
         if known.attached {
-            self.shared.sender.progress().follow.push_notice(FollowNotice::Removed(known.deployment.name));
+            self.shared.follow().push_notice(FollowNotice::Removed(known.deployment.name));
         }
     }
 
@@ -1073,7 +1052,7 @@ impl Supervisor {
         if !sender.has_pending(id) {
             sender.retire(id, None);
         }
-        match &self.lifecycle {
+        match &self.shared.lifecycle {
             Some(lifecycle) => lifecycle.retire(id),
             None => sender.retire(&lifecycle_key(id), None),
         }
@@ -1098,7 +1077,7 @@ impl Supervisor {
     }
 
     async fn emit_events_since(&self, since: Nanos) -> Result<Vec<String>, ClientError> {
-        let Some(lifecycle) = &self.lifecycle else { return Ok(Vec::new()) };
+        let Some(lifecycle) = &self.shared.lifecycle else { return Ok(Vec::new()) };
         let mut events = self.shared.client().events(Some(since), Some(unix_now())).await?;
         let mut past: BTreeMap<String, Vec<ContainerEvent>> = BTreeMap::new();
         let retired_until = self.shared.sender.retired_until();
@@ -1195,15 +1174,7 @@ impl Supervisor {
             when.unwrap_or_default(),
             to_rfc3339(read_at(position)),
         );
-        report_gap(
-            self.shared.sender.progress(),
-            GapCause::Removal,
-            self.lifecycle.as_ref(),
-            id,
-            &name,
-            Some(origin),
-            text,
-        );
+        self.shared.report_gap(GapCause::Removal, id, &name, origin, text);
     }
 }
 

@@ -82,7 +82,6 @@ pub(crate) fn lifecycle_name(container: &str) -> String {
 }
 
 /// Sends lifecycle events to the pipeline.
-#[derive(Clone)]
 pub(crate) struct LifecycleSender {
     sender: mpsc::UnboundedSender<LifecycleRequest>,
 }
@@ -129,7 +128,7 @@ fn to_line(
 }
 
 impl LifecycleSender {
-    /// Spawns a task that forwards events to `source`. It ends when the last clone is dropped.
+    /// Spawns a task that forwards events to `source`. It ends when this sender is dropped.
     pub(crate) fn new(source: Arc<SourceSender>) -> LifecycleSender {
         let (sender, mut receiver) = mpsc::unbounded_channel();
         tasks::spawn(async move {
