@@ -17,7 +17,6 @@ use std::sync::Arc;
 use glob::Pattern;
 use schemars::JsonSchema;
 use serde::Deserialize;
-use tokio::runtime::Handle;
 
 use crate::base::config::canonical_path::Inode;
 use crate::base::config::units::{Interval, Size};
@@ -256,7 +255,7 @@ impl Source for ContainerFiles {
         }
         let longest = self.max_line_bytes;
         Box::pin(async move {
-            let (handle, sender) = (Handle::current(), Arc::new(sender));
+            let sender = Arc::new(sender);
             let pods = match &self.kubernetes {
                 Some(settings) => Some(
                     PodMetadata::start(
@@ -271,7 +270,7 @@ impl Source for ContainerFiles {
             };
             let task = move || {
                 let logs = Box::new(ContainerLogs::new(*self, pods, sender.clone()));
-                file_reader::run(logs, &patterns, longest, &sender, mode, shutdown, &handle)?;
+                file_reader::run(logs, &patterns, longest, &sender, mode, shutdown)?;
                 sender.confirm_last_read();
                 Ok(())
             };

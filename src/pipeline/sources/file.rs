@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use schemars::JsonSchema;
 use serde::Deserialize;
-use tokio::runtime::Handle;
 
 use super::container_files::docker_origin;
 use crate::base::config::canonical_path::Inode;
@@ -154,25 +153,21 @@ impl Source for FileSource {
         let patterns = self.files.paths.describe();
         let longest = self.max_line_bytes;
         let mut finder = self.files;
-        Box::pin(async move {
-            let handle = Handle::current();
-            let task = move || {
-                if mode.once {
-                    let paths = finder.paths.list();
-                    // A directory that cannot be listed may have logs.
-                    let failed = &sender.progress().read.failed;
-                    failed.add(u64::from(finder.paths.failure().is_some() && is_all_found));
-                    let encoding = finder.options.encoding;
-                    finder.unwrapped = sender.exports().map(|options| {
-                        UnwrappedFiles::new(paths, options, encoding, sender.progress(), &shutdown)
-                    });
-                }
-                file_reader::run(Box::new(finder), &patterns, longest, &sender, mode, shutdown, &handle)?;
-                sender.confirm_last_read();
-                Ok(())
-            };
-            tasks::run_blocking(task).await
-        })
+        Box::pin(tasks::run_blocking(move || {
+            if mode.once {
+                let paths = finder.paths.list();
+                // A directory that cannot be listed may have logs.
+                let failed = &sender.progress().read.failed;
+                failed.add(u64::from(finder.paths.failure().is_some() && is_all_found));
+                let encoding = finder.options.encoding;
+                finder.unwrapped = sender.exports().map(|options| {
+                    UnwrappedFiles::new(paths, options, encoding, sender.progress(), &shutdown)
+                });
+            }
+            file_reader::run(Box::new(finder), &patterns, longest, &sender, mode, shutdown)?;
+            sender.confirm_last_read();
+            Ok(())
+        }))
     }
 }
 

@@ -21,7 +21,6 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use serde_json::Value;
-use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::timeout;
@@ -498,18 +497,9 @@ impl Supervisor {
             return;
         }
         let (files, shared, mode) = (self.files.clone(), self.shared.clone(), self.mode);
-        let handle = Handle::current();
         self.file_reader = Some(tasks::spawn_blocking(move || {
-            let shutdown = shared.shutdown.clone();
-            file_reader::run(
-                Box::new(files),
-                "the containers' log files",
-                shared.max_line_bytes,
-                &shared.sender,
-                mode,
-                shutdown,
-                &handle,
-            )
+            let (name, shutdown) = ("the containers' log files", shared.shutdown.clone());
+            file_reader::run(Box::new(files), name, shared.max_line_bytes, &shared.sender, mode, shutdown)
         }));
     }
 

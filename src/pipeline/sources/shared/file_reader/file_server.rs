@@ -112,7 +112,7 @@ pub(crate) trait PathsProvider: Send {
     }
 }
 
-/// Reads until EOF (`once`) or shutdown. Blocks, using `handle` to wait for buffer permits. `description` names the
+/// Reads until EOF (`once`) or shutdown. Call it on a blocking thread of the runtime. `description` names the
 /// files in error messages.
 pub(crate) fn run(
     provider: Box<dyn PathsProvider>,
@@ -121,10 +121,9 @@ pub(crate) fn run(
     sender: &SourceSender,
     mode: RunMode,
     shutdown: Shutdown,
-    handle: &Handle,
 ) -> Result<(), SourceError> {
     let cx = TailContext::new(sender, &SystemClock, mode, max_len).with_options(provider.options());
-    serve(provider, description, &cx, mode.from_now, shutdown, handle)
+    serve(provider, description, &cx, mode.from_now, shutdown, &Handle::current())
 }
 
 /// Like [`run`], with the clock of `cx`.
