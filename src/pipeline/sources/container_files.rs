@@ -24,6 +24,7 @@ use crate::base::config::{Diags, Settings};
 use crate::base::event::pod::NAMESPACE_LABEL;
 use crate::base::event::{BoxFuture, Origin, Schema, SharedOrigin};
 use crate::base::net::tasks;
+use crate::base::self_container;
 use crate::base::telemetry::read_counters::GapCause;
 use crate::base::wording::count;
 use crate::containers::select::COLLECT_LABEL;
@@ -439,7 +440,7 @@ impl PathsProvider for ContainerLogs {
 
     fn describe(&mut self, path: &Path, _backlog: Vec<PathBuf>) -> Option<FileTarget> {
         let info = metadata::from_path(path);
-        if metadata::is_own(&info.key) {
+        if self_container::is_own(&info.key) {
             return None;
         }
         let key = info.key.clone();

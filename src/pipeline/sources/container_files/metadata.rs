@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
 
 use serde_json::Value;
 
@@ -142,16 +141,4 @@ pub(in crate::pipeline::sources) fn pod_origin(
         labels: labels.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
         ..Origin::default()
     }
-}
-
-/// Whether a key belongs to this process's container.
-pub(super) fn is_own(key: &str) -> bool {
-    static OWN: OnceLock<Option<String>> = OnceLock::new();
-    let own = OWN.get_or_init(|| {
-        // The container engine mounts hostname and resolv.conf from the container's directory.
-        let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-        let own = mounts.lines().filter(|line| line.contains("/containers/") && line.contains("/hostname "));
-        own.flat_map(|line| line.split(['/', ' '])).find(|part| is_container_id(part)).map(str::to_owned)
-    });
-    own.as_deref() == Some(key)
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::os::unix::fs::FileExt;
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
@@ -17,7 +17,7 @@ use crate::pipeline::sources::shared::file_reader::{
 };
 
 /// Bytes read to detect a file's format.
-const SNIFF_BYTES: usize = 64 * 1024;
+const SNIFF_BYTES: u64 = 64 * 1024;
 
 /// The files to read, shared by the supervisor and the file reader.
 #[derive(Clone, Default)]
@@ -131,21 +131,14 @@ pub(super) fn open_log(path: &Path) -> std::io::Result<Option<File>> {
     Ok(is_log(&file, path)?.then_some(file))
 }
 
-/// Whether an open file is a container log.
+/// Whether a newly opened file is a container log.
 pub(super) fn is_log(file: &File, path: &Path) -> std::io::Result<bool> {
-    let mut head = vec![0; SNIFF_BYTES];
-    let mut have = 0;
-    while have < SNIFF_BYTES {
-        match file.read_at(&mut head[have..], have as u64)? {
-            0 => break,
-            more => have += more,
-        }
-    }
-    if have == 0 {
+    let mut head = Vec::new();
+    if file.take(SNIFF_BYTES).read_to_end(&mut head)? == 0 {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
         return Ok(name.ends_with("-json.log") || name == "ctr.log");
     }
-    Ok(sniff(&head[..have]).has_engine_time())
+    Ok(sniff(&head).has_engine_time())
 }
 
 impl PathsProvider for LogFiles {

@@ -10,6 +10,7 @@ use notify::{RecommendedWatcher, RecursiveMode, Watcher as _};
 use tokio::runtime::Handle;
 
 use super::file_position::FileId;
+use super::rotated_files::parent_dir;
 use crate::pipeline::sources::shared::Shutdown;
 
 /// Capacity of the event queue.
@@ -157,10 +158,7 @@ impl DirWatcher {
     /// Watches the parent directory of `path`.
     pub(super) fn watch(&mut self, path: &Path) {
         let Some(notify) = &mut self.notify else { return };
-        let dir = match path.parent() {
-            Some(dir) if !dir.as_os_str().is_empty() => dir,
-            _ => Path::new("."),
-        };
+        let dir = parent_dir(path);
         if self.dirs.len() >= self.sweep_at {
             for (removed, _) in self.dirs.extract_if(|dir, _| !dir.exists()) {
                 // Fails harmlessly if the watch has ended already.

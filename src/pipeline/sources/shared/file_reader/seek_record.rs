@@ -39,24 +39,15 @@ pub(super) fn position_after(streams: &StreamPositions, target: &FileTarget) -> 
         let Ok(Some(offset)) = offset_after(&mut file, format, streams) else { continue };
         let metadata = file.metadata().ok()?;
         return Some(FilePosition {
-            path: target.path.clone(),
             dev: metadata.dev(),
             inode: metadata.ino(),
             fingerprint: Fingerprint::from_head(&head),
             offset,
-            before: Fingerprint::default(),
             size: metadata.size(),
             seed,
-            generation: 0,
-            lead: None,
-            format,
-            skipping: false,
-            ended: false,
             at: streams.latest,
-            begun: None,
-            successor: None,
-            until: None,
             streams: Some(Box::new(*streams)),
+            ..FilePosition::new(target.path.clone(), format)
         });
     }
     None
