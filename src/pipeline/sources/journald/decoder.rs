@@ -76,16 +76,15 @@ impl StageState for SplitLines {
     fn save(&self) -> Value {
         self.0
             .iter()
-            .map(|(writer, (shared, lines))| json!([writer, shared.origin, shared.envelope, lines.save()]))
+            .map(|(writer, (shared, lines))| json!([writer, shared.origin, shared.envelope, lines]))
             .collect()
     }
 
     fn restore(saved: &Value) -> Result<SplitLines, String> {
-        let saved: Vec<(String, Origin, String, Value)> =
+        let saved: Vec<(String, Origin, String, PartialLines)> =
             serde_json::from_value(saved.clone()).map_err(|why| why.to_string())?;
         let mut state = SplitLines::default();
         for (writer, origin, envelope, lines) in saved {
-            let lines = PartialLines::restore(&lines).ok_or("a split line is unreadable")?;
             state.0.insert(writer, (SharedOrigin::with_envelope(origin, envelope), lines));
         }
         Ok(state)

@@ -170,5 +170,19 @@ fn restore_text(batch: &mut Batch, mut text: Text) {
     batch.text = text;
 }
 
+/// Saves an id seed as 32 hexadecimal digits.
+pub(crate) mod hex_seed {
+    use serde::{Deserialize, Deserializer, Serializer, de::Error};
+
+    pub(crate) fn serialize<S: Serializer>(seed: &u128, s: S) -> Result<S::Ok, S::Error> {
+        s.collect_str(&format_args!("{seed:032x}"))
+    }
+
+    pub(crate) fn deserialize<'de, D: Deserializer<'de>>(d: D) -> Result<u128, D::Error> {
+        let text = String::deserialize(d)?;
+        u128::from_str_radix(&text, 16).map_err(D::Error::custom)
+    }
+}
+
 #[cfg(test)]
 mod tests;

@@ -37,7 +37,7 @@ impl StageState for ContainerLogState {
             "version": 1,
             "last": self.last_time,
             "ordinals": self.ordinals,
-            "parts": self.parts.save(),
+            "parts": self.parts,
         })
     }
 
@@ -47,7 +47,7 @@ impl StageState for ContainerLogState {
                 clock: TimeReader::default(),
                 last_time: saved["last"].as_i64()?,
                 ordinals: serde_json::from_value(saved["ordinals"].clone()).ok()?,
-                parts: PartialLines::restore(&saved["parts"])?,
+                parts: serde_json::from_value(saved["parts"].clone()).ok()?,
             })
         };
         if saved["version"] != 1 {

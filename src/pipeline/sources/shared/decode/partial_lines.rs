@@ -4,9 +4,7 @@
 //! * After a timeout flush, the rest of the line becomes a separate record.
 //! * The joined record has the key, time and position of its first part.
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
 
 use crate::base::event::escape::unescape_into;
 use crate::base::event::{
@@ -18,22 +16,28 @@ use crate::base::event::{
 const FLUSH_TIMEOUT: Nanos = SECOND;
 
 /// The unfinished records of a partition, one per stream.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(transparent)]
 pub(crate) struct PartialLines {
     buffered: [Option<PartialLine>; 3],
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct PartialLine {
+    #[serde(rename = "text", with = "base64_text")]
     bytes: Vec<u8>,
     escaped: bool,
     time: Nanos,
     seq: u64,
+    #[serde(rename = "place")]
     position: u64,
+    #[serde(default)]
     offset: FileOffset,
+    #[serde(with = "super::hex_seed")]
     seed: u128,
     records: u32,
     /// The record length limit was reached.
+    #[serde(rename = "full")]
     truncated: bool,
 }
 
@@ -117,21 +121,6 @@ impl PartialLines {
     pub(crate) fn pending_keys(&self) -> Vec<EventKey> {
         self.buffered.iter().flatten().map(|held| EventKey { seq: held.seq, index: 0 }).collect()
     }
-
-    pub(crate) fn save(&self) -> Value {
-        self.buffered.iter().map(|held| held.as_ref().map_or(Value::Null, PartialLine::save)).collect()
-    }
-
-    pub(crate) fn restore(saved: &Value) -> Option<PartialLines> {
-        let mut parts = PartialLines::default();
-        for (at, slot) in parts.buffered.iter_mut().enumerate() {
-            let value = saved.get(at)?;
-            if !value.is_null() {
-                *slot = Some(PartialLine::restore(value)?);
-            }
-        }
-        Some(parts)
-    }
 }
 
 impl PartialLine {
@@ -190,32 +179,17 @@ impl PartialLine {
         };
         batch.rows.push(row);
     }
+}
 
-    fn save(&self) -> Value {
-        json!({
-            "text": BASE64_STANDARD.encode(&self.bytes),
-            "escaped": self.escaped,
-            "time": self.time,
-            "seq": self.seq,
-            "place": self.position,
-            "offset": self.offset,
-            "seed": format!("{:032x}", self.seed),
-            "records": self.records,
-            "full": self.truncated,
-        })
+mod base64_text {
+    use base64::prelude::{BASE64_STANDARD, Engine as _};
+    use serde::{Deserialize, Deserializer, Serializer, de::Error};
+
+    pub(super) fn serialize<S: Serializer>(bytes: &[u8], s: S) -> Result<S::Ok, S::Error> {
+        s.serialize_str(&BASE64_STANDARD.encode(bytes))
     }
 
-    fn restore(saved: &Value) -> Option<PartialLine> {
-        Some(PartialLine {
-            bytes: BASE64_STANDARD.decode(saved["text"].as_str()?).ok()?,
-            escaped: saved["escaped"].as_bool()?,
-            time: saved["time"].as_i64()?,
-            seq: saved["seq"].as_u64()?,
-            position: saved["place"].as_u64()?,
-            offset: saved["offset"].as_u64().into(),
-            seed: u128::from_str_radix(saved["seed"].as_str()?, 16).ok()?,
-            records: u32::try_from(saved["records"].as_u64()?).ok()?,
-            truncated: saved["full"].as_bool()?,
-        })
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(d: D) -> Result<Vec<u8>, D::Error> {
+        BASE64_STANDARD.decode(String::deserialize(d)?).map_err(D::Error::custom)
     }
 }

@@ -20,7 +20,7 @@ use super::unwritten_zeros;
 use super::{FINGERPRINT_LEN, PRECEDING_LEN};
 use crate::base::event::{FileLead, Nanos};
 use crate::pipeline::sources::shared::DynDecoder;
-use crate::pipeline::sources::shared::decode::{Framing, StreamPositions};
+use crate::pipeline::sources::shared::decode::{Framing, StreamPositions, hex_seed};
 use crate::pipeline::sources::shared::sender::Position;
 
 /// Identifies a file by device, inode and, because inodes are reused, creation time (0 if the file system has none).
@@ -105,7 +105,7 @@ pub(crate) struct FilePosition {
     /// File size at the last poll.
     pub(super) size: u64,
     /// Seed of the record ids, saved as 32 hexadecimal digits.
-    #[serde(with = "hex")]
+    #[serde(with = "hex_seed")]
     pub(super) seed: u128,
     /// Number of earlier files at this path that would have had the same seed.
     pub(super) generation: u32,
@@ -274,19 +274,6 @@ pub(crate) fn container_seed(id: &str) -> u128 {
 
 fn deserialize_path<'de, D: Deserializer<'de>>(d: D) -> Result<Arc<Path>, D::Error> {
     PathBuf::deserialize(d).map(Arc::from)
-}
-
-mod hex {
-    use serde::{Deserialize, Deserializer, Serializer, de::Error};
-
-    pub(super) fn serialize<S: Serializer>(seed: &u128, s: S) -> Result<S::Ok, S::Error> {
-        s.collect_str(&format_args!("{seed:032x}"))
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(d: D) -> Result<u128, D::Error> {
-        let text = String::deserialize(d)?;
-        u128::from_str_radix(&text, 16).map_err(D::Error::custom)
-    }
 }
 
 #[cfg(test)]
