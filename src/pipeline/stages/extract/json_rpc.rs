@@ -16,7 +16,7 @@ use super::observation::{
     CallFormat, CallPhase, Direction, Observation, Observations, Wording, hash, wording,
 };
 use super::quotation::is_foreign;
-use super::record::RecordView;
+use super::record::{RecordView, leading_integer};
 
 /// Maximum number of opening braces tried as the start of a message. Real log lines have fewer.
 const MAX_ATTEMPTS: usize = 48;
@@ -41,6 +41,10 @@ pub const MARKER: &[u8] = b"jsonrpc";
 /// The id of a message that is printed without one.
 pub const NO_ID: u64 = 1;
 
+fn rpc(phase: CallPhase, id: u64, wording: Wording) -> Observation {
+    Observation { id, wording, ..Observation::new(CallFormat::Rpc, phase) }
+}
+
 /// Reads a request as a handler in Node prints it: `callTool { method: 'tools/call', params: { name: 'ship' } }`.
 pub fn request_without_id(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
     let Some((head, object)) = js_object::start(record.text).map(|at| record.text.split_at(at)) else {
@@ -50,14 +54,7 @@ pub fn request_without_id(record: &RecordView<'_>, found: &mut Observations<'_>)
     let Some(name) = name.filter(|_| js_object::member(object, b"method") == b"'tools/call'") else {
         return false;
     };
-    found.add(
-        Observation {
-            id: NO_ID,
-            wording: view_of(head),
-            ..Observation::new(CallFormat::Rpc, CallPhase::Start)
-        },
-        name,
-    );
+    found.add(rpc(CallPhase::Start, NO_ID, view_of(head)), name);
     true
 }
 
@@ -70,12 +67,7 @@ pub fn result_without_id(record: &RecordView<'_>, found: &mut Observations<'_>) 
     if content.starts_with(b"[") {
         let failed =
             (js_object::member(object, b"isError") == b"true").then(|| ErrorClass::from_text(content));
-        let seen = Observation {
-            id: NO_ID,
-            wording: view_of(head),
-            ..Observation::new(CallFormat::Rpc, CallPhase::End)
-        };
-        found.add(seen.with_outcome(failed), b"");
+        found.add(rpc(CallPhase::End, NO_ID, view_of(head)).with_outcome(failed), b"");
     }
 }
 
@@ -244,9 +236,8 @@ fn parse_python_repr(text: &[u8], found: &mut Observations<'_>) -> bool {
         own.then(|| hash(&rest[..end]))
     });
     let Some(id) = id else { return false };
-    let mut seen = Observation::new(CallFormat::Rpc, CallPhase::End);
     let head = &text[..literals::find(text, b"JSONRPC").unwrap_or(0)];
-    (seen.id, seen.wording) = (id, view_of(head));
+    let mut seen = rpc(CallPhase::End, id, view_of(head));
     if has("JSONRPCRequest(").is_some() {
         if has("method='tools/call'").is_none() {
             return true;
@@ -263,11 +254,7 @@ fn parse_python_repr(text: &[u8], found: &mut Observations<'_>) -> bool {
             .map(|at| ErrorClass::from_text(&text[at.saturating_sub(400)..at]));
         found.add(seen.with_outcome(failed), b"");
     } else if let Some(at) = has("JSONRPCError(") {
-        let code = has("code=").and_then(|at| {
-            let rest = &text[at + 5..];
-            let end = rest.iter().position(|b| !(b.is_ascii_digit() || *b == b'-'))?;
-            std::str::from_utf8(&rest[..end]).ok()?.parse().ok()
-        });
+        let code = has("code=").and_then(|at| leading_integer(&text[at + 5..]));
         found.add(seen.with_outcome(ErrorClass::from_code(code.unwrap_or(0), &text[at..])), b"");
     } else {
         return false;
@@ -289,7 +276,7 @@ fn parse_js_object(object: &[u8], view: Wording, wrappers: usize, found: &mut Ob
     // The other message of the pair may be JSON.
     let id = member(b"id");
     let id = js_object::string(id).map_or(hash(id), |id| hash(&[b"\"", id, b"\""].concat()));
-    let seen = |phase| Observation { id, wording: view, ..Observation::new(CallFormat::Rpc, phase) };
+    let seen = |phase| rpc(phase, id, view);
     let (result, error) = (member(b"result"), member(b"error"));
     if member(b"method") == b"'tools/call'" {
         match js_object::string(js_object::member(member(b"params"), b"name")) {
@@ -335,11 +322,7 @@ impl<'a> RpcMessage<'a> {
             json::members(self.params, |member| {
                 if &self.params[member.key.0..member.key.1] == b"requestId" {
                     let id = hash(&self.params[member.value.0..member.value.1]);
-                    let seen = Observation {
-                        id,
-                        wording: view.reversed(),
-                        ..Observation::new(CallFormat::Rpc, CallPhase::Cancel)
-                    };
+                    let seen = rpc(CallPhase::Cancel, id, view.reversed());
                     found.add(seen.with_outcome(Some(ErrorClass::Cancelled)), b"");
                 }
             });
@@ -348,8 +331,7 @@ impl<'a> RpcMessage<'a> {
             return;
         }
         if matches!(self.method, b"tools/call" | br"tools\/call") {
-            let mut seen = Observation::new(CallFormat::Rpc, CallPhase::Start);
-            (seen.id, seen.wording) = (self.id, view);
+            let seen = rpc(CallPhase::Start, self.id, view);
             let Value::Escaped(name) = json::get_path(self.params, b"name") else {
                 return found.add(seen, b"");
             };
@@ -360,8 +342,7 @@ impl<'a> RpcMessage<'a> {
         if !self.method.is_empty() || (self.result.is_empty() && self.error.is_empty()) {
             return;
         }
-        let mut seen = Observation::new(CallFormat::Rpc, CallPhase::End);
-        (seen.id, seen.wording, seen.has_outcome) = (self.id, view, true);
+        let mut seen = rpc(CallPhase::End, self.id, view).with_outcome(None);
         if !self.error.is_empty() {
             let code = match json::get_path(self.error, b"code") {
                 Value::Int(code) => code,
@@ -396,15 +377,7 @@ impl<'a> RpcMessage<'a> {
             Some(_) => memmem::rfind(text, br#""isError":true}"#).map(|_| ErrorClass::Tool),
             None => Some(ErrorClass::Protocol),
         };
-        found.add(
-            Observation {
-                id: self.id,
-                wording: view,
-                error,
-                ..Observation::new(CallFormat::Rpc, CallPhase::End)
-            },
-            b"",
-        );
+        found.add(Observation { error, ..rpc(CallPhase::End, self.id, view) }, b"");
     }
 
     /// Adds a truncated request if the remaining text names the tool.
@@ -419,8 +392,7 @@ impl<'a> RpcMessage<'a> {
         let rest = text[at..].trim_ascii_start();
         let Some(rest) = rest.strip_prefix(b":").map(<[u8]>::trim_ascii_start) else { return false };
         let Some(end) = json::string(rest, 0) else { return false };
-        let mut seen = Observation::new(CallFormat::Rpc, CallPhase::Start);
-        (seen.id, seen.wording) = (self.id, view);
+        let seen = rpc(CallPhase::Start, self.id, view);
         found.add(seen, &rest[1..end - 1]);
         true
     }

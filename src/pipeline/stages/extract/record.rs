@@ -150,6 +150,12 @@ pub fn first_line(text: &[u8]) -> &[u8] {
     &text[..memchr::memchr(b'\n', text).unwrap_or(text.len())]
 }
 
+/// The integer at the start of `text`, if other text follows it.
+pub fn leading_integer(text: &[u8]) -> Option<i64> {
+    let end = text.iter().position(|b| !(b.is_ascii_digit() || *b == b'-'))?;
+    std::str::from_utf8(&text[..end]).ok()?.parse().ok()
+}
+
 /// Whether the start of a message speaks of a tool or a call.
 pub fn mentions_tool(text: &[u8]) -> bool {
     let head = text[..text.len().min(80)].to_ascii_lowercase();

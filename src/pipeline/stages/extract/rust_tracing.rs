@@ -9,7 +9,7 @@ use crate::base::lexer::literals;
 
 use super::duration;
 use super::observation::{CallFormat, CallPhase, Observation, Observations, hash};
-use super::record::{RecordView, pairs, plain};
+use super::record::{RecordView, first_line, leading_integer, pairs, plain};
 
 /// Recognises rmcp's `received request`, `response message` and `response error`. Returns whether the record is one of
 /// these.
@@ -65,7 +65,7 @@ pub fn rmcp(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
         let name = name.and_then(|rest| rest.get(..memchr::memchr(b'"', rest)?)).unwrap_or_default();
         found.add(seen, name);
     } else if text.starts_with(b"response error") {
-        let code = debug("ErrorCode(").and_then(|at| number(&body[at + 10..])).unwrap_or(0);
+        let code = debug("ErrorCode(").and_then(|at| leading_integer(&body[at + 10..])).unwrap_or(0);
         // This line is the same in both formats.
         for seen in [seen, summary] {
             found.add(seen.with_outcome(ErrorClass::from_code(code, body)), b"");
@@ -83,11 +83,6 @@ pub fn rmcp(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool {
 fn pretty_id(text: &[u8]) -> Option<&[u8]> {
     let words = text.iter().position(|b| !b.is_ascii_lowercase() && *b != b' ')?;
     text[words..].strip_prefix(b", id: ")?.split(|b| matches!(b, b',' | b'\n' | b'\r')).next()
-}
-
-fn number(text: &[u8]) -> Option<i64> {
-    let end = text.iter().position(|b| !(b.is_ascii_digit() || *b == b'-'))?;
-    std::str::from_utf8(&text[..end]).ok()?.parse().ok()
 }
 
 /// Span names of rmcp handlers that are not tools.
@@ -233,7 +228,7 @@ fn span_of(record: &RecordView<'_>) -> Option<TracingSpan> {
     }
     let mut raw = Vec::new();
     let line = record.batch.text.plain(record.row.raw, &mut scratch);
-    ansi::strip_into(&line[..memchr::memchr(b'\n', line).unwrap_or(line.len())], &mut raw);
+    ansi::strip_into(first_line(line), &mut raw);
     parse_span_path(&raw, &mut span).then_some(span)
 }
 
