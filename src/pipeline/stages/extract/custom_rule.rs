@@ -18,6 +18,7 @@ use super::record::RecordView;
 use super::rule_pattern::{CallDetail, CapturedDetails, PatternError, RulePattern};
 use crate::base::config::{Diags, Settings};
 use crate::base::event::{ErrorClass, Value};
+use crate::base::text::template::write_value;
 use crate::pipeline::skipping::{RequiredLiterals, Requirement};
 
 /// A rule finds tool calls in custom log lines by a `phrase` or a `regex`, and by `fields`. Placeholders such as `{tool}`
@@ -338,17 +339,14 @@ impl FieldPattern {
                 return self.is_optional;
             }
             Value::Text(text) | Value::Json(text) => text.into(),
-            Value::Escaped(text) => {
-                let mut plain = Vec::new();
-                crate::base::event::escape::unescape_into(text, &mut plain);
-                plain.into()
-            }
-            Value::Level(level) => level.to_string().into_bytes().into(),
-            Value::Bool(flag) => flag.to_string().into_bytes().into(),
-            Value::Int(number) | Value::Time(number) => number.to_string().into_bytes().into(),
+            Value::Time(number) => number.to_string().into_bytes().into(),
             Value::Float(number) => number.to_string().into_bytes().into(),
-            Value::Bytes(number) => number.to_string().into_bytes().into(),
             Value::Duration(nanos) => format!("{nanos}ns").into_bytes().into(),
+            other => {
+                let mut text = Vec::new();
+                write_value(other, &mut text);
+                text.into()
+            }
         };
         self.pattern.match_value(&text, captured)
     }

@@ -1,5 +1,6 @@
 //! Parses durations from text. A number with no known unit is not a duration.
 
+use super::record::plain;
 use crate::base::event::Value;
 
 /// The unit of a duration.
@@ -160,12 +161,7 @@ pub fn from_value(value: Value<'_>, default_unit: Option<DurationUnit>) -> Optio
         Value::Int(n) => to_nanos(n as f64, default_unit?),
         Value::Float(n) => to_nanos(n, default_unit?),
         // `µ` may be escaped in JSON.
-        Value::Escaped(text) if memchr::memchr(b'\\', text).is_some() => {
-            let mut plain = Vec::new();
-            crate::base::event::escape::unescape_into(text, &mut plain);
-            parse(&plain, default_unit)
-        }
-        Value::Text(text) | Value::Escaped(text) => parse(text, default_unit),
+        Value::Text(_) | Value::Escaped(_) => parse(plain(value, &mut Vec::new()), default_unit),
         _ => None,
     }
 }

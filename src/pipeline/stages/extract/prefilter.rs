@@ -5,7 +5,6 @@ use aho_corasick::{AhoCorasick, Input, MatchKind};
 use crate::base::event::{Batch, Row, Span};
 use crate::base::lexer::literals::LiteralSet;
 
-use super::record::is_within;
 use super::{program_catalog, relayed};
 
 /// A record about a tool call contains at least one of these, or a `prefilter` of the program catalog. Only the first
@@ -220,7 +219,7 @@ impl FamilySearch {
         }
         for span in [row.raw, row.message] {
             families = families.union(self.families_in(batch.text.stored(span)));
-            if is_within(row.message, row.raw) {
+            if row.raw.contains(row.message) {
                 break;
             }
         }
@@ -258,7 +257,7 @@ impl LiteralHits<'_> {
         if self.search.all || self.span(batch, row.raw) {
             return true;
         }
-        !is_within(row.message, row.raw) && self.search.find(batch.text.stored(row.message), 0).is_some()
+        !row.raw.contains(row.message) && self.search.find(batch.text.stored(row.message), 0).is_some()
             || unwrapped_fields(batch, row).is_some()
     }
 

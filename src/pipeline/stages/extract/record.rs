@@ -1,7 +1,7 @@
 //! The recognisers' view of a record: its message and its fields in any encoding.
 
 use crate::base::event::json::{self, JsonType};
-use crate::base::event::{Batch, Cell, Row, RowFlags, Span, Value, escape};
+use crate::base::event::{Batch, Cell, Row, RowFlags, Value, escape};
 use crate::base::lexer::key_value::{FieldValue, closing_quote, key_start, unquoted_value};
 use crate::base::lexer::literals;
 
@@ -47,7 +47,7 @@ impl<'a> RecordView<'a> {
         let mut key = Vec::new();
         for pair in self.batch.record_fields(self.row) {
             // Fields from the message are read again below, where their position is known.
-            if is_object_data || !quoted.is_empty() && is_within(pair.key, self.row.message) {
+            if is_object_data || !quoted.is_empty() && self.row.message.contains(pair.key) {
                 continue;
             }
             let name = self.batch.text.plain(pair.key, &mut key);
@@ -136,13 +136,6 @@ fn is_session_key(key: &[u8]) -> bool {
         }
         _ => false,
     }
-}
-
-/// Whether one span is contained in another.
-pub(super) fn is_within(part: Span, whole: Span) -> bool {
-    part.is_side() == whole.is_side()
-        && part.start() >= whole.start()
-        && part.start() + part.len() <= whole.start() + whole.len()
 }
 
 /// Returns the text before the first newline.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use rustc_hash::FxHashMap;
 use serde::{Deserialize, Serialize};
+use serde_with::{As, Same};
 
 use super::tool_call::{ToolCall, elapsed};
 use crate::base::event::{Batch, EventId, Nanos, SECOND};
@@ -41,7 +42,7 @@ pub struct SpanHistory {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Generation {
     since: Nanos,
-    #[serde(with = "shared")]
+    #[serde(with = "As::<Arc<Same>>")]
     spans: Arc<FxHashMap<u64, KnownSpan>>,
 }
 
@@ -158,20 +159,6 @@ impl SpanHistory {
             }
         }
         outermost
-    }
-}
-
-mod shared {
-    use std::sync::Arc;
-
-    use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-    pub fn serialize<T: Serialize, S: Serializer>(value: &Arc<T>, to: S) -> Result<S::Ok, S::Error> {
-        T::serialize(value, to)
-    }
-
-    pub fn deserialize<'de, T: Deserialize<'de>, D: Deserializer<'de>>(from: D) -> Result<Arc<T>, D::Error> {
-        T::deserialize(from).map(Arc::new)
     }
 }
 

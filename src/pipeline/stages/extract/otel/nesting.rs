@@ -70,7 +70,7 @@ fn count(
         let name = tool.map_or(NAMELESS, |tool| ToolNames::intern(&mut state.names, tool.as_bytes()));
         let seen = Observation { id: call.id, ..call_observation(call.class, call.duration) };
         let outcome = calls.observe(&seen, name, &call.place);
-        if outcome.call || outcome.error.is_some() || outcome.duration.is_some() {
+        if outcome.counts() {
             synthetic.push(SyntheticEvent {
                 before,
                 record: call.place,
