@@ -203,21 +203,15 @@ impl ExtractState {
 
     /// Recomputes the next deadline and the number of open calls.
     pub fn refresh(&mut self) {
-        self.due = Nanos::MAX;
-        self.due_seq = u64::MAX;
-        self.open = 0;
+        self.open = self.containers.iter().map(|container| container.open.len()).sum();
         self.spans.retain_containers(|key| self.containers.iter().any(|container| &*container.key == key));
-        for (time, seq) in self.spans.waiting().map(deadline) {
-            (self.due, self.due_seq) = (self.due.min(time), self.due_seq.min(seq));
-        }
-        for container in &self.containers {
-            self.open += container.open.len();
-            for (time, seq) in
-                container.first_pending().into_iter().chain(container.responses.front()).map(deadline)
-            {
-                (self.due, self.due_seq) = (self.due.min(time), self.due_seq.min(seq));
-            }
-        }
+        let pending = self
+            .containers
+            .iter()
+            .flat_map(|one| one.first_pending().into_iter().chain(one.responses.front()));
+        let deadlines = self.spans.waiting().chain(pending).map(deadline);
+        (self.due, self.due_seq) =
+            deadlines.fold((Nanos::MAX, u64::MAX), |a, b| (a.0.min(b.0), a.1.min(b.1)));
     }
 
     /// Registers a pending call's deadline.
@@ -233,28 +227,16 @@ impl ExtractState {
         }
         let old = std::mem::take(&mut self.names);
         let mut names = Arc::new(ToolNames::default());
+        let mut renumber = |number| Some(ToolNames::intern(&mut names, old.get(number)?.as_bytes()));
         for container in &mut self.containers {
-            for call in
-                container.open.iter_mut().chain(&mut container.done).chain(&mut container.last_failure)
-            {
-                call.name = old
-                    .get(call.name)
-                    .map_or(NAMELESS, |name| ToolNames::intern(&mut names, name.as_bytes()));
+            let calls =
+                container.open.iter_mut().chain(&mut container.done).chain(&mut container.last_failure);
+            let sentences = container.sentences.candidates.iter_mut().map(|sentence| &mut sentence.name);
+            let reports = container.unclaimed.reports.iter_mut().map(|report| &mut report.outcome.name);
+            for name in calls.map(|call| &mut call.name).chain(sentences).chain(reports) {
+                *name = renumber(*name).unwrap_or(NAMELESS);
             }
-            for sentence in &mut container.sentences.candidates {
-                sentence.name = old
-                    .get(sentence.name)
-                    .map_or(NAMELESS, |name| ToolNames::intern(&mut names, name.as_bytes()));
-            }
-            for report in &mut container.unclaimed.reports {
-                report.outcome.name = old
-                    .get(report.outcome.name)
-                    .map_or(NAMELESS, |name| ToolNames::intern(&mut names, name.as_bytes()));
-            }
-            let tools = container.tools.iter().filter_map(|(name, best)| {
-                let name = old.get(*name)?;
-                Some((ToolNames::intern(&mut names, name.as_bytes()), *best))
-            });
+            let tools = container.tools.iter().filter_map(|(name, best)| Some((renumber(*name)?, *best)));
             container.tools = Arc::new(tools.collect());
         }
         // Postpone the next compaction if most names are in use.

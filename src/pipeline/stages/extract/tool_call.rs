@@ -28,7 +28,7 @@ pub enum CallOutcome {
 }
 
 /// The record metadata needed to create a synthetic event for it later.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct RecordRef {
     /// The record's key, with its next unused index.
     pub key: EventKey,
@@ -156,7 +156,7 @@ saved_signal!(SavedError, "errors", "failed");
 saved_signal!(SavedTiming, "durations", "measured");
 
 /// An open or finished call, or an error whose call is unknown.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct ToolCall {
     /// The first record about the call.
     pub place: RecordRef,
@@ -208,26 +208,7 @@ impl ToolCall {
     /// A call first seen at `place`.
     #[inline]
     pub fn new(place: RecordRef, name: u32) -> ToolCall {
-        ToolCall {
-            place,
-            last: place.event_time(),
-            last_seq: place.key.seq,
-            name,
-            id: 0,
-            session: 0,
-            parent: 0,
-            start: SignalState::default(),
-            error: SignalState::default(),
-            timing: SignalState::default(),
-            ends: 0,
-            reporters: 0,
-            wordings: Wordings::default(),
-            duration: None,
-            class: None,
-            stub: false,
-            over: false,
-            unnamed: None,
-        }
+        ToolCall { place, last: place.event_time(), last_seq: place.key.seq, name, ..ToolCall::default() }
     }
 
     /// When the call stops waiting for more lines and is counted; [`NO_TIME`] if the lines have no times.
