@@ -163,7 +163,9 @@ pub fn framework(text: &[u8], found: &mut Observations<'_>) -> bool {
     if let Some((name, rest)) = after_phrase(text, &TOOL).and_then(quoted) {
         tool_quoted(name, rest, found);
     } else if let Some(rest) = after_phrase(text, &REQUEST_TOOLS_CALL) {
-        request_timing(rest, found);
+        if let Some((seen, error)) = timed_end(CallFormat::Request, rest) {
+            found.add(seen, name_in_error(error).unwrap_or_default());
+        }
     } else if let Some((name, rest)) = after_phrase(text, &ERROR_CALLING).and_then(quoted) {
         if matches!(rest.first(), None | Some(b':' | b'\n' | b' ' | b'\r')) {
             found.add(Observation::failure(ErrorReporter::Framework, ErrorClass::from_text(rest)), name);
@@ -196,17 +198,8 @@ pub fn framework(text: &[u8], found: &mut Observations<'_>) -> bool {
 }
 
 fn tool_quoted(name: &[u8], rest: &[u8], found: &mut Observations<'_>) {
-    if let Some(rest) = rest.strip_prefix(b" completed in ") {
-        let took = duration::parse_prefix(rest, None).map(|(ns, _)| ns);
-        found.add(
-            Observation::new(CallFormat::Timing, CallPhase::End).with_outcome(None).with_duration(took),
-            name,
-        );
-    } else if let Some(rest) = rest.strip_prefix(b" failed after ") {
-        let took = duration::parse_prefix(rest, None);
-        let class = ErrorClass::from_text(took.map_or(rest, |(_, end)| &rest[end..]));
-        let seen = Observation::new(CallFormat::Timing, CallPhase::End).with_outcome(Some(class));
-        found.add(seen.with_duration(took.map(|(ns, _)| ns)), name);
+    if let Some((seen, _)) = rest.strip_prefix(b" ").and_then(|rest| timed_end(CallFormat::Timing, rest)) {
+        found.add(seen, name);
     } else if rest.starts_with(b" raised an unexpected exception") {
         found.add(Observation::failure(ErrorReporter::Sdk, ErrorClass::Tool), name);
     } else if let Some(rest) = rest.strip_prefix(b" failed: ") {
@@ -218,17 +211,13 @@ fn tool_quoted(name: &[u8], rest: &[u8], found: &mut Observations<'_>) {
     }
 }
 
-fn request_timing(rest: &[u8], found: &mut Observations<'_>) {
-    let seen = Observation::new(CallFormat::Request, CallPhase::End);
-    if let Some(rest) = rest.strip_prefix(b"completed in ") {
-        let took = duration::parse_prefix(rest, None).map(|(ns, _)| ns);
-        found.add(seen.with_outcome(None).with_duration(took), b"");
-    } else if let Some(rest) = rest.strip_prefix(b"failed after ") {
-        let took = duration::parse_prefix(rest, None);
-        let text = took.map_or(rest, |(_, end)| &rest[end..]);
-        let seen = seen.with_outcome(Some(ErrorClass::from_text(text))).with_duration(took.map(|(ns, _)| ns));
-        found.add(seen, name_in_error(text).unwrap_or_default());
-    }
+fn timed_end(format: CallFormat, text: &[u8]) -> Option<(Observation, &[u8])> {
+    let failure = text.strip_prefix(b"failed after ");
+    let rest = failure.or_else(|| text.strip_prefix(b"completed in "))?;
+    let took = duration::parse_prefix(rest, None);
+    let error = failure.map(|rest| took.map_or(rest, |(_, end)| &rest[end..]));
+    let seen = Observation::new(format, CallPhase::End).with_outcome(error.map(ErrorClass::from_text));
+    Some((seen.with_duration(took.map(|(ns, _)| ns)), error.unwrap_or_default()))
 }
 
 /// Extracts the tool name from an error text: `Error calling tool 'x'`, `Unknown tool: 'x'`, `tool "x" not found`, or
