@@ -15,6 +15,7 @@ use crate::base::event::pod::{
     ANNOTATION_PREFIX, CONTAINER_LABEL, NAMESPACE_LABEL, NODE_LABEL, OWNER_LABEL, POD_LABEL, UID_LABEL,
 };
 use crate::base::event::{Batch, Cell, Column, Constant, Field, FieldType, Presence, Schema, Value, time};
+use crate::base::text::template::write_value;
 use crate::pipeline::stages::watch::StepList;
 
 use super::fields::field_writer::FieldWriter;
@@ -341,13 +342,7 @@ fn set_from_origin(batch: &mut Batch, field: Field, make: impl Fn(&Origin) -> Op
 
 /// Converts a constant to a cell for individual rows.
 fn cell(batch: &mut Batch, constant: &Constant) -> Cell {
-    match constant {
-        Constant::Text(text) => Cell::Text(batch.text.push(text.as_bytes())),
-        Constant::Json(json) => Cell::Json(batch.text.push(json.as_bytes())),
-        Constant::Int(n) => Cell::Int(*n),
-        Constant::Float(n) => Cell::Float(*n),
-        Constant::Bool(b) => Cell::Bool(*b),
-    }
+    constant.as_value().to_cell(&mut batch.text.side)
 }
 
 /// Stores an object that depends only on the origin as a record field, so that later stages can read and remove its members.
@@ -416,13 +411,9 @@ fn labels_json(labels: &[(String, String)]) -> String {
 /// Writes a value as a lookup key. Returns `false` if it is missing or its type cannot be a key.
 fn write_text(value: Value<'_>, out: &mut Vec<u8>) -> bool {
     match value {
-        Value::Text(text) | Value::Json(text) => out.extend_from_slice(text),
-        Value::Escaped(text) => crate::base::event::escape::unescape_into(text, out),
-        Value::Int(n) => out.extend_from_slice(n.to_string().as_bytes()),
-        Value::Float(n) => out.extend_from_slice(n.to_string().as_bytes()),
-        Value::Bool(b) => out.extend_from_slice(b.to_string().as_bytes()),
-        Value::Level(level) => out.extend_from_slice(level.as_str().as_bytes()),
         Value::Missing | Value::Time(_) | Value::Duration(_) | Value::Bytes(_) => return false,
+        Value::Float(n) => out.extend_from_slice(n.to_string().as_bytes()),
+        other => write_value(other, out),
     }
     true
 }

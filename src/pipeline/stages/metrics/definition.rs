@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use super::series::{SeriesRow, SeriesTable, SeriesValue, TERMINATOR, set_last};
 use crate::base::config::units;
-use crate::base::event::escape::unescape_into;
 use crate::base::event::{
     Batch, Cell as Stored, Column, Cursor, Field, NO_TIME, Nanos, Row, RowFlags, Span, Value,
 };
 use crate::base::metrics::{ExactSum, Exemplar, Histogram, MetricLabel, MetricType, unit_of};
+use crate::base::text::template::write_value;
 
 /// Maximum length of a label value in bytes. Longer values are truncated.
 pub const MAX_VALUE_BYTES: usize = 256;
@@ -360,18 +360,9 @@ pub fn truncate(text: &[u8]) -> &[u8] {
 }
 
 fn write_label(value: Value<'_>, out: &mut Vec<u8>) {
-    let written = match value {
-        Value::Missing => Ok(()),
-        Value::Text(text) | Value::Json(text) => out.write_all(text),
-        Value::Escaped(text) => {
-            unescape_into(text, out);
-            Ok(())
-        }
-        Value::Int(n) | Value::Time(n) | Value::Duration(n) => write!(out, "{n}"),
-        Value::Bytes(n) => write!(out, "{n}"),
-        Value::Float(n) => write!(out, "{n}"),
-        Value::Bool(yes) => write!(out, "{yes}"),
-        Value::Level(level) => out.write_all(level.as_str().as_bytes()),
-    };
-    written.expect("writing to a Vec cannot fail");
+    match value {
+        Value::Time(n) | Value::Duration(n) => write_value(Value::Int(n), out),
+        Value::Float(n) => write!(out, "{n}").expect("writing to a Vec cannot fail"),
+        other => write_value(other, out),
+    }
 }
