@@ -18,7 +18,7 @@ use crate::base::event::{
     StageState,
 };
 
-use super::filter::owned_event::{BufferedEvents, OwnedEvent, prepend, remove_rows};
+use super::filter::owned_event::{BufferedEvents, OwnedEvent, prepend, remove_rows, restore_buffered};
 use super::{Scan, Stage, StageKind};
 use crate::pipeline::skipping::PushdownHint;
 
@@ -108,16 +108,8 @@ impl StageState for PartitionClock {
         if saved["version"] != VERSION {
             return Err(format!("period: saved state has version {}, expected {VERSION}", saved["version"]));
         }
-        let waiting: Vec<OwnedEvent> =
-            serde_json::from_value(saved["waiting"].clone()).map_err(|e| format!("period: {e}"))?;
-        if !waiting.iter().all(OwnedEvent::is_valid) {
-            return Err("period: saved state is corrupt".to_owned());
-        }
-        Ok(PartitionClock {
-            last: saved["last"].as_i64(),
-            buffered: waiting.into_iter().map(Arc::new).collect(),
-            timeless: saved["timeless"] == true,
-        })
+        let buffered = restore_buffered(KIND.name, saved)?;
+        Ok(PartitionClock { last: saved["last"].as_i64(), buffered, timeless: saved["timeless"] == true })
     }
 }
 

@@ -55,13 +55,9 @@ impl StageState for ContextState {
         if version != Some(VERSION) {
             return Err(format!("filter: saved state has version {version:?}, expected {VERSION}"));
         }
-        let waiting: Vec<OwnedEvent> =
-            serde_json::from_value(saved["waiting"].clone()).map_err(|e| format!("filter: {e}"))?;
-        if !waiting.iter().all(OwnedEvent::is_valid) {
-            return Err("filter: saved state is corrupt".to_owned());
-        }
+        let buffered = owned_event::restore_buffered("filter", saved)?;
         let left = saved["left"].as_u64().and_then(|left| usize::try_from(left).ok()).unwrap_or(0);
-        Ok(ContextState { buffered: waiting.into_iter().map(Arc::new).collect(), after_remaining: left })
+        Ok(ContextState { buffered, after_remaining: left })
     }
 }
 

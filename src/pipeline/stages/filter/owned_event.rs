@@ -260,6 +260,15 @@ impl OwnedEvent {
 /// Buffered events, oldest first.
 pub type BufferedEvents = VecDeque<Arc<OwnedEvent>>;
 
+/// Reads the member `waiting` of a stage's saved state.
+pub fn restore_buffered(stage: &str, saved: &serde_json::Value) -> Result<BufferedEvents, String> {
+    let waiting = Vec::<OwnedEvent>::deserialize(&saved["waiting"]).map_err(|e| format!("{stage}: {e}"))?;
+    if !waiting.iter().all(OwnedEvent::is_valid) {
+        return Err(format!("{stage}: saved state is corrupt"));
+    }
+    Ok(waiting.into_iter().map(Arc::new).collect())
+}
+
 fn copy(from: &[u8], to: &mut Vec<u8>) -> (u32, u32) {
     let start = to.len() as u32;
     to.extend_from_slice(from);
