@@ -136,8 +136,7 @@ fn find_level(b: &[u8], group: Range<usize>) -> Option<LevelGroup> {
 }
 
 /// Parses the text after a bracketed level: more groups, a name, the message.
-pub(super) fn after_level(f: &mut LineScanner, at: usize) -> bool {
-    let mut at = at;
+pub(super) fn after_level(f: &mut LineScanner, mut at: usize) -> bool {
     if f.at(at) == Some(b':') {
         return trailing_json::finish(f, "winston", at + 1, KeyValuePolicy::Keep);
     }
@@ -154,8 +153,7 @@ pub(super) fn after_level(f: &mut LineScanner, at: usize) -> bool {
 /// Parses the header groups at `at` and returns their end offset.
 ///
 /// A tag such as `[tool]` sets the logger but stays in the message, which may not make sense without it.
-pub(super) fn parse_groups(f: &mut LineScanner, at: usize) -> usize {
-    let mut at = at;
+pub(super) fn parse_groups(f: &mut LineScanner, mut at: usize) -> usize {
     for _ in 0..4 {
         let open = f.skip(at);
         if f.at(open) != Some(b'[') {

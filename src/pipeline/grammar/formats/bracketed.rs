@@ -72,8 +72,7 @@ fn in_zone(f: &LineScanner, stamp: &ParsedTime) -> Option<ParsedTime> {
 }
 
 /// Parses the text after `[LEVEL]`: an optional timestamp, groups, a name.
-fn after_level_group(f: &mut LineScanner, at: usize) -> bool {
-    let mut at = at;
+fn after_level_group(f: &mut LineScanner, mut at: usize) -> bool {
     let start = f.skip(at);
     let bracket = usize::from(f.at(start) == Some(b'['));
     if let Some(stamp) = timestamp::parse_at(f.line, start + bracket)

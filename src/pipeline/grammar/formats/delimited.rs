@@ -168,8 +168,7 @@ fn level_segment(f: &LineScanner, part: Range<usize>) -> bool {
 }
 
 /// Parses one segment. Returns `false` if it is message text.
-fn segment(f: &mut LineScanner, part: Range<usize>) -> bool {
-    let mut part = part;
+fn segment(f: &mut LineScanner, mut part: Range<usize>) -> bool {
     if f.line[part.clone()].starts_with(b"[") && f.line[part.clone()].ends_with(b"]") && part.len() > 2 {
         part = trimmed(f.line, part.start + 1..part.end - 1);
     }

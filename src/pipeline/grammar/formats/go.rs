@@ -6,8 +6,7 @@ use super::{access, bracket_groups, trailing_json};
 use crate::base::lexer::timestamp;
 
 /// Parses the text after `2026/11/22 19:46:55 `: Go's `log`, slog's default handler, nginx errors.
-pub(super) fn log(f: &mut LineScanner, at: usize) -> bool {
-    let mut at = at;
+pub(super) fn log(f: &mut LineScanner, mut at: usize) -> bool {
     let end = f.word_end(at);
     if end > at && f.line[end - 1] == b':' && code_location(f.line, at..end - 1).is_some() {
         f.add_location(at..end - 1);
@@ -64,8 +63,7 @@ pub(super) fn zap(f: &mut LineScanner, at: usize) -> bool {
 }
 
 /// Parses zap's console format after the level and tab.
-pub(super) fn zap_fields(f: &mut LineScanner, at: usize) -> bool {
-    let mut at = at;
+pub(super) fn zap_fields(f: &mut LineScanner, mut at: usize) -> bool {
     for _ in 0..2 {
         let Some(tab) = f.find(at, b'\t', 300) else { break };
         if code_location(f.line, at..tab).is_some() {
@@ -151,12 +149,7 @@ pub(super) fn klog(f: &mut LineScanner) -> bool {
         if f.at(f.skip(close + 1)) == Some(b'"') { KeyValuePolicy::Strip } else { KeyValuePolicy::Keep };
     finish(f, "klog", close + 1, tail);
     let message = f.out.message.clone();
-    let text = &f.line[message.clone()];
-    if text.len() >= 2
-        && text[0] == b'"'
-        && text[text.len() - 1] == b'"'
-        && !text[1..text.len() - 1].contains(&b'"')
-    {
+    if matches!(&f.line[message.clone()], [b'"', inside @ .., b'"'] if !inside.contains(&b'"')) {
         f.out.message = message.start + 1..message.end - 1;
     }
     true

@@ -79,8 +79,7 @@ pub(super) fn jul(f: &mut LineScanner) -> bool {
     }
     let level = break_at + 1;
     let Some(word) = level_at(f.line, level).filter(|word| f.at(word.end) == Some(b':')) else {
-        f.done("jul", level);
-        return true;
+        return f.done("jul", level);
     };
     f.set_level(level, word);
     finish(f, "jul", word.end + 1, KeyValuePolicy::Keep)

@@ -18,7 +18,7 @@ const NO_TIMESTAMP: ParsedTime =
 
 /// Parses a line whose first word is a level.
 pub(super) fn line(f: &mut LineScanner) -> bool {
-    let Some(word) = level_at(f.line, 0) else { return dotnet(f) };
+    let Some(word) = level_at(f.line, 0) else { return dotnet_at(f, 0) };
     let spelled = &f.line[..word.end];
     match f.at(word.end) {
         Some(b':') => {
@@ -195,12 +195,7 @@ pub(super) fn redis(f: &mut LineScanner) -> bool {
     f.done("redis", stamp.end + 3)
 }
 
-/// .NET's console format: `fail: Acme.Category[14]`, with the message on the following lines.
-fn dotnet(f: &mut LineScanner) -> bool {
-    dotnet_at(f, 0)
-}
-
-/// Parses .NET's console format at `at`, for example after a timestamp.
+/// Parses .NET's console format at `at`: `fail: Acme.Category[14]`, with the message on the following lines.
 pub(super) fn dotnet_at(f: &mut LineScanner, at: usize) -> bool {
     let level = match f.line.get(at..at + 5) {
         Some(b"trce:") => Level::Trace,

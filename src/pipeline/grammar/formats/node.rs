@@ -1,7 +1,7 @@
 //! Node: `debug`, pino-pretty, bunyan's viewer, Nest. winston shares its layouts with others.
 
 use super::message::{KeyValuePolicy, trimmed};
-use super::scanner::{LetterCase, LevelWord, LineScanner, code_location, is_name, level_at};
+use super::scanner::{LineScanner, code_location, is_name, level_at};
 use super::trailing_json;
 use crate::base::lexer::timestamp::{self, ParsedTime};
 
@@ -36,13 +36,7 @@ pub(super) fn debug_terminal(f: &mut LineScanner) -> bool {
     let Some(plus) = f.line.iter().rposition(|c| *c == b'+') else { return false };
     let digits = timestamp::count_digits(f.line, plus + 1, 12);
     let unit = matches!(&f.line[plus + 1 + digits..], b"ms" | b"s" | b"m" | b"h" | b"d");
-    if start != 2
-        || digits == 0
-        || !unit
-        || plus <= end
-        || f.line[plus - 1] != b' '
-        || !is_name(&f.line[start..end])
-    {
+    if digits == 0 || !unit || plus <= end || f.line[plus - 1] != b' ' || !is_name(&f.line[start..end]) {
         return false;
     }
     f.set_logger(start..end);
@@ -65,15 +59,7 @@ pub(super) fn nest(f: &mut LineScanner, at: usize) -> bool {
     if let Some(word) = level_at(f.line, level).filter(|word| word.end == end) {
         f.set_level(level, word);
     } else if f.line[level..end] == b"LOG"[..] {
-        f.set_level(
-            level,
-            LevelWord {
-                level: crate::base::event::Level::Info,
-                end,
-                case: LetterCase::Upper,
-                ambiguous: false,
-            },
-        );
+        (f.out.level, f.out.level_text) = (Some(crate::base::event::Level::Info), level..end);
     } else {
         return false;
     }

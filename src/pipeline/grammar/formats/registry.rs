@@ -122,10 +122,7 @@ pub fn parse_as(name: &str, line: &[u8], parsed: &mut ParsedLine) -> bool {
 }
 
 fn access_line(f: &mut LineScanner) -> bool {
-    access::line(f) || {
-        f.out.clear();
-        access::morgan(f)
-    }
+    access::line(f) || super::fall_back(f, access::morgan)
 }
 
 /// Go's `log`, including levels that only slog writes.

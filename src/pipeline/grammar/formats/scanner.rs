@@ -43,8 +43,7 @@ impl<'a> LineScanner<'a> {
     }
 
     /// Finds `text` starting within the next `limit` bytes.
-    pub fn find_text(&self, at: usize, text: &[u8], limit: usize) -> Option<usize> {
-        let mut at = at;
+    pub fn find_text(&self, mut at: usize, text: &[u8], limit: usize) -> Option<usize> {
         let end = self.line.len().min(at.saturating_add(limit));
         loop {
             at = self.find(at, text[0], end.checked_sub(at)?)?;
@@ -135,8 +134,7 @@ impl<'a> LineScanner<'a> {
     }
 }
 
-pub(super) fn skip(b: &[u8], at: usize) -> usize {
-    let mut at = at;
+pub(super) fn skip(b: &[u8], mut at: usize) -> usize {
     while matches!(b.get(at), Some(b' ' | b'\t')) {
         at += 1;
     }
