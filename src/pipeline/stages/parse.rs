@@ -469,10 +469,6 @@ impl Scan for Parse {
         }
     }
 
-    fn new_state(&self) -> ParseState {
-        ParseState::default()
-    }
-
     fn apply(&self, state: &mut ParseState, batch: &mut Batch, now: Nanos) {
         if self.reparse.get().is_some() {
             let unparsed = batch.counts.unparsed;

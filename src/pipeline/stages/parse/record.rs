@@ -546,13 +546,9 @@ impl RecordParser {
         }
         // Copy the text: fields separate the message from the next lines, or the message is not a slice of the record.
         self.text.clear();
-        let plain = {
-            let mut scratch = Vec::new();
-            self.text.extend_from_slice(batch.text.plain(message, &mut scratch));
-            self.text.extend_from_slice(&batch.text.stored(whole)[first..]);
-            batch.text.push(&self.text)
-        };
-        row.message = plain;
+        self.text.extend_from_slice(batch.text.plain(message, &mut Vec::new()));
+        self.text.extend_from_slice(&batch.text.stored(whole)[first..]);
+        row.message = batch.text.push(&self.text);
     }
 
     fn read_rich(

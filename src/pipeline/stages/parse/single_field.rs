@@ -14,8 +14,8 @@ use super::settings::{ParseFormat, ParseOptions};
 use crate::base::config::{Diags, Settings};
 use crate::base::event::time_resolution::ZoneState;
 use crate::base::event::{
-    Batch, Cell, EventKey, Field, FieldType, FlushReason, Levels, NO_TIME, Nanos, Presence, RecordField, Row,
-    RowFlags, Schema, Span, StageState, Value, json,
+    Batch, Cell, EventKey, Field, FieldType, Levels, NO_TIME, Nanos, Presence, RecordField, Row, RowFlags,
+    Schema, Span, StageState, Value, json,
 };
 use crate::base::lexer::date_order::DateOrders;
 use crate::base::text::template::write_value;
@@ -162,12 +162,6 @@ impl Scan for FieldParse {
         self.steps = list.field(self.field.name(), &["field"]);
         self.parse.watch_format(list);
     }
-
-    fn new_state(&self) -> FieldScale {
-        FieldScale::default()
-    }
-
-    fn flush(&self, _state: &mut FieldScale, _batch: &mut Batch, _now: Nanos, _reason: FlushReason) {}
 
     fn apply(&self, state: &mut FieldScale, batch: &mut Batch, _now: Nanos) {
         self.steps.observe(batch);

@@ -26,12 +26,7 @@ pub(super) fn skip_empty_first_line(batch: &Batch, row: &mut Row) {
 
 /// Removes trailing whitespace and blank lines from the message.
 pub(super) fn trim_message(batch: &Batch, row: &mut Row) {
-    let text = batch.text.stored(row.message);
-    let mut end = text.len();
-    while end > 0 && text[end - 1].is_ascii_whitespace() {
-        end -= 1;
-    }
-    row.message = row.message.slice(0, end);
+    row.message = row.message.slice(0, batch.text.stored(row.message).trim_ascii_end().len());
 }
 
 /// Whether the text contains ANSI codes.
