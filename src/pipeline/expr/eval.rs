@@ -204,7 +204,7 @@ fn exported_value<'a>(compare: &Comparison<FieldRef>, batch: &'a Batch, row: usi
     millis.map_or(value, |millis| Value::Duration((millis * 1e6).round() as i64))
 }
 
-fn satisfies(op: CompareOp, order: Option<Ordering>) -> bool {
+pub(super) fn satisfies(op: CompareOp, order: Option<Ordering>) -> bool {
     // Values that cannot be compared are unequal, and neither less nor greater.
     let Some(order) = order else { return op == CompareOp::Ne };
     match op {

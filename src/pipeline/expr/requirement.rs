@@ -1,5 +1,6 @@
 //! Derives what a record must have to satisfy a condition.
 
+use super::eval::satisfies;
 use super::{CompareOp, Comparison, Expr, ExprNode, FieldRef, Literal, LiteralValue};
 use crate::base::event::field::root_name;
 use crate::base::event::pod::pod_fields;
@@ -128,15 +129,7 @@ fn level_passes(level: Level, compare: &Comparison) -> bool {
     match compare.op {
         CompareOp::In => all.any(|wanted| level == wanted),
         CompareOp::NotIn => all.all(|wanted| level != wanted),
-        op => all.next().is_none_or(|wanted| match op {
-            CompareOp::Eq => level == wanted,
-            CompareOp::Ne => level != wanted,
-            CompareOp::Lt => level < wanted,
-            CompareOp::Le => level <= wanted,
-            CompareOp::Gt => level > wanted,
-            CompareOp::Ge => level >= wanted,
-            _ => true,
-        }),
+        op => op.is_textual() || all.next().is_none_or(|wanted| satisfies(op, Some(level.cmp(&wanted)))),
     }
 }
 

@@ -39,7 +39,7 @@ impl LiteralValue {
     }
 }
 
-pub(super) fn type_of(value: Value<'_>) -> FieldType {
+pub(crate) fn type_of(value: Value<'_>) -> FieldType {
     match value {
         Value::Text(_) | Value::Escaped(_) => FieldType::Text,
         Value::Missing | Value::Json(_) => FieldType::Json,

@@ -176,13 +176,7 @@ fn constant(name: &str, json: &Json) -> Result<Constant, String> {
 }
 
 fn type_of(constant: &Constant) -> FieldType {
-    match constant {
-        Constant::Text(_) => FieldType::Text,
-        Constant::Json(_) => FieldType::Json,
-        Constant::Int(_) => FieldType::Int,
-        Constant::Float(_) => FieldType::Float,
-        Constant::Bool(_) => FieldType::Bool,
-    }
+    crate::pipeline::expr::value::type_of(constant.as_value())
 }
 
 /// Overrides for the container metadata from the source.

@@ -143,10 +143,11 @@ impl SeriesTable {
                 _ => match self.index.get(&theirs.key) {
                     Some(at) => *at,
                     None if self.rows.len() >= max_series => {
-                        if theirs.key != overflow_key(&theirs.key) {
+                        let overflow = overflow_key(&theirs.key);
+                        if theirs.key != overflow {
                             self.overflowed += theirs.added;
                         }
-                        self.overflow_row(&theirs.key, empty)
+                        self.find_or_insert(&overflow, empty)
                     }
                     None => self.push(theirs.key.clone(), empty.to_vec()),
                 },
@@ -168,15 +169,6 @@ impl SeriesTable {
         }
         if from.rows.len() > max_reused {
             *from = SeriesTable::default();
-        }
-    }
-
-    /// Returns the index of the overflow row.
-    fn overflow_row(&mut self, like: &[u8], empty: &[SeriesValue]) -> usize {
-        let key = overflow_key(like);
-        match self.index.get(&key) {
-            Some(at) => *at,
-            None => self.push(key, empty.to_vec()),
         }
     }
 
