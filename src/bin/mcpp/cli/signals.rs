@@ -2,12 +2,13 @@
 
 use super::{CommandError, fail};
 use mcpp::base::net::tasks;
-use mcpp::pipeline::engine::StopSignal;
+use mcpp::pipeline::engine::{StopSignal, THREADS};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::mpsc::Sender;
 
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::runtime::Runtime;
+use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 
 /// The signal that stopped a command, if any.
@@ -42,33 +43,22 @@ pub(super) fn forward(sender: Sender<RunSignal>, forced_exit_code: u8) -> Result
     let (stop, mut stopped) = watch::channel(false);
     let caught = listen(stop, forced_exit_code)?;
     let runtime = mcpp::base::net::local_runtime().map_err(cannot_listen)?;
-    let (ready, is_ready) = std::sync::mpsc::channel();
-    std::thread::Builder::new()
-        .name("hangups".to_owned())
-        .spawn(move || {
-            tasks::block_on(&runtime, async move {
-                let mut hangup = match signal(SignalKind::hangup()) {
-                    Ok(hangup) => hangup,
-                    Err(error) => return drop(ready.send(Err(error))),
-                };
-                drop(ready.send(Ok(())));
-                loop {
-                    let message = tokio::select! {
-                        _ = hangup.recv() => RunSignal::Reload,
-                        changed = stopped.changed() => match changed {
-                            Ok(()) if caught.interrupted() => RunSignal::Stop(StopSignal::Interrupt),
-                            Ok(()) => RunSignal::Stop(StopSignal::Terminate),
-                            Err(_) => return,
-                        },
-                    };
-                    if sender.send(message).is_err() {
-                        return;
-                    }
-                }
-            });
-        })
-        .map_err(cannot_spawn)?;
-    is_ready.recv().unwrap_or(Ok(())).map_err(cannot_listen)
+    let mut hangup = register(&runtime, SignalKind::hangup())?;
+    spawn("hangups", runtime, async move {
+        loop {
+            let message = tokio::select! {
+                _ = hangup.recv() => RunSignal::Reload,
+                changed = stopped.changed() => match changed {
+                    Ok(()) if caught.interrupted() => RunSignal::Stop(StopSignal::Interrupt),
+                    Ok(()) => RunSignal::Stop(StopSignal::Terminate),
+                    Err(_) => return,
+                },
+            };
+            if sender.send(message).is_err() {
+                return;
+            }
+        }
+    })
 }
 
 /// Sets `stop` at the first SIGINT or SIGTERM; the second exits with `forced_exit_code`.
@@ -76,35 +66,20 @@ pub(super) fn listen(stop: watch::Sender<bool>, forced_exit_code: u8) -> Result<
     let caught = CaughtSignal::default();
     let seen = caught.clone();
     let runtime = mcpp::base::net::local_runtime().map_err(cannot_listen)?;
-    let (ready, is_ready) = std::sync::mpsc::channel();
-    std::thread::Builder::new()
-        .name("signals".to_owned())
-        .spawn(move || {
-            tasks::block_on(&runtime, async move {
-                let (interrupt, terminate) =
-                    (signal(SignalKind::interrupt()), signal(SignalKind::terminate()));
-                let (mut interrupt, mut terminate) = match (interrupt, terminate) {
-                    (Ok(interrupt), Ok(terminate)) => (interrupt, terminate),
-                    (Err(error), _) | (_, Err(error)) => {
-                        drop(ready.send(Err(error)));
-                        return;
-                    }
-                };
-                drop(ready.send(Ok(())));
-                loop {
-                    let kind = tokio::select! {
-                        _ = interrupt.recv() => SignalKind::interrupt(),
-                        _ = terminate.recv() => SignalKind::terminate(),
-                    };
-                    if seen.0.swap(kind.as_raw_value() as u8, Ordering::SeqCst) != 0 {
-                        std::process::exit(i32::from(forced_exit_code));
-                    }
-                    stop.send_replace(true);
-                }
-            });
-        })
-        .map_err(cannot_spawn)?;
-    is_ready.recv().unwrap_or(Ok(())).map_err(cannot_listen)?;
+    let mut interrupt = register(&runtime, SignalKind::interrupt())?;
+    let mut terminate = register(&runtime, SignalKind::terminate())?;
+    spawn("signals", runtime, async move {
+        loop {
+            let kind = tokio::select! {
+                _ = interrupt.recv() => SignalKind::interrupt(),
+                _ = terminate.recv() => SignalKind::terminate(),
+            };
+            if seen.0.swap(kind.as_raw_value() as u8, Ordering::SeqCst) != 0 {
+                std::process::exit(i32::from(forced_exit_code));
+            }
+            stop.send_replace(true);
+        }
+    })?;
     Ok(caught)
 }
 
@@ -124,8 +99,20 @@ pub(super) fn stop_at_hangup(stop: watch::Sender<bool>) -> Result<(), CommandErr
     Ok(())
 }
 
-fn cannot_spawn(cause: std::io::Error) -> CommandError {
-    fail(format!("cannot start a thread for signals: {cause}; {}", mcpp::pipeline::engine::THREADS))
+/// Catches a signal from now on, even before the runtime runs.
+fn register(runtime: &Runtime, kind: SignalKind) -> Result<Signal, CommandError> {
+    let _entered = runtime.enter();
+    signal(kind).map_err(cannot_listen)
+}
+
+fn spawn(
+    name: &str,
+    runtime: Runtime,
+    work: impl Future<Output = ()> + Send + 'static,
+) -> Result<(), CommandError> {
+    let thread =
+        std::thread::Builder::new().name(name.to_owned()).spawn(move || tasks::block_on(&runtime, work));
+    thread.map(drop).map_err(|cause| fail(format!("cannot start a thread for signals: {cause}; {THREADS}")))
 }
 
 fn cannot_listen(cause: std::io::Error) -> CommandError {
