@@ -31,26 +31,10 @@ one that works, every change is undone instead.";
 pub struct RestoreArgs {
     /// The backup. Default with --disaster-recovery: the newest intact backup of everything, among ~/.mcp/backups and
     /// ./backup-*.tar.gz, with the newest data among them.
-    #[arg(value_name = "FILE", required_unless_present = "disaster_recovery")]
+    #[arg(value_name = "FILE", required_unless_present = "is_disaster_recovery")]
     file: Option<PathBuf>,
-    /// Restore only these deployments. Naming another that shares their data allows its data to change too.
-    #[arg(value_name = "NAME")]
-    names: Vec<String>,
-    /// Replace containers of the same names, and existing data. That data is kept under another name.
-    #[arg(long)]
-    force: bool,
-    /// Also replace data that containers outside the restore use, and restart those.
-    #[arg(long)]
-    allow_shared: bool,
-    /// Use existing data instead of the backup's.
-    #[arg(long)]
-    keep_data: bool,
-    /// Keep what runs, restore the rest, and continue after a failure.
-    #[arg(long)]
-    disaster_recovery: bool,
-    /// Also restore the custom templates and the subnets of networks.
-    #[arg(long)]
-    cluster_config: bool,
+    #[command(flatten)]
+    options: RestoreOptions,
     /// Wait this long for each server to answer.
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = parse_seconds)]
     timeout: Duration,
@@ -63,16 +47,7 @@ pub struct RestoreArgs {
 
 /// Verifies the backup, and prints or applies the plan.
 pub fn run(args: &RestoreArgs) -> CommandResult {
-    let mut options = RestoreOptions {
-        names: args.names.clone(),
-        force: args.force,
-        allows_shared: args.allow_shared,
-        keeps_data: args.keep_data,
-        is_disaster_recovery: args.disaster_recovery,
-        with_cluster_config: args.cluster_config,
-        templates_dir: custom_dir(),
-        filled: Vec::new(),
-    };
+    let mut options = RestoreOptions { templates_dir: custom_dir(), ..args.options.clone() };
     changes::run(&args.engine, Intent::Restore, args.dry_run, async |deployer| {
         let (archive, others) = match &args.file {
             Some(path) => (deployer.verify(path).await?, Vec::new()),
@@ -87,13 +62,13 @@ pub fn run(args: &RestoreArgs) -> CommandResult {
         if args.dry_run {
             let (mut plan, problems) = deployer.plan_restore(&archive, &options, &[]).await?.into_single();
             plan.extend(filled);
-            if !problems.is_empty() && !args.disaster_recovery {
+            if !problems.is_empty() && !options.is_disaster_recovery {
                 return Err(DeployError::Refused(problems).into());
             }
             plan.notes.iter().chain(&problems).for_each(|note| deployer.reporter.notice(note));
             return Ok((plan_text(&plan, &[]), if problems.is_empty() { DONE } else { FAILED }));
         }
-        if args.disaster_recovery {
+        if options.is_disaster_recovery {
             let (recovered, data_error) = deployer.recover_disaster(&archive, &options, args.timeout).await?;
             return Ok(report(recovered, data_error));
         }

@@ -23,23 +23,31 @@ use mcpp::containers::group::{SLOT, balancer_name};
 const STAMP_FORMAT: &str = "%Y%m%d-%H%M%S";
 
 /// How to restore.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, clap::Args)]
 pub struct RestoreOptions {
-    /// The deployments to restore; all if empty. Others that share their data may be among them.
+    /// Restore only these deployments. Naming another that shares their data allows its data to change too.
+    #[arg(value_name = "NAME")]
     pub names: Vec<String>,
-    /// Replace containers and data.
+    /// Replace containers of the same names, and existing data. That data is kept under another name.
+    #[arg(long)]
     pub force: bool,
-    /// Also replace data that other containers use.
+    /// Also replace data that containers outside the restore use, and restart those.
+    #[arg(long = "allow-shared")]
     pub allows_shared: bool,
-    /// Leave existing data in place.
+    /// Use existing data instead of the backup's.
+    #[arg(long = "keep-data")]
     pub keeps_data: bool,
-    /// Leave running containers in place, and existing data unless `force` is set.
+    /// Keep what runs, restore the rest, and continue after a failure.
+    #[arg(long = "disaster-recovery")]
     pub is_disaster_recovery: bool,
     /// Also restore the custom templates and the subnets of networks.
+    #[arg(long = "cluster-config")]
     pub with_cluster_config: bool,
     /// The directory for custom templates, if it differs from the backup's.
+    #[arg(skip)]
     pub templates_dir: Option<PathBuf>,
     /// The places that get their data from another backup.
+    #[arg(skip)]
     pub filled: Vec<MountSource>,
 }
 
