@@ -3,7 +3,7 @@
 use std::io::IsTerminal;
 use std::sync::Arc;
 
-use clap::{Arg, Args};
+use clap::{Arg, Args, ValueEnum};
 use tokio::sync::watch;
 
 use super::deployments::engines::EngineSetFlags;
@@ -136,7 +136,7 @@ pub(super) struct InputUse {
     /// Whether containers' starts and exits are records.
     pub(super) has_events: bool,
     /// The `read` setting of a `docker` source.
-    pub(super) read_mode: &'static str,
+    pub(super) read_mode: ReadMode,
     /// Set if only the last events of an archive in S3 are needed.
     pub(super) tail: Option<TailLimit>,
 }
@@ -149,9 +149,22 @@ impl InputUse {
         implies_all: false,
         needs_records: true,
         has_events: true,
-        read_mode: "auto",
+        read_mode: ReadMode::Auto,
         tail: None,
     };
+}
+
+/// How container logs are read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, serde::Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ReadMode {
+    /// From log files if possible, else through the API.
+    #[default]
+    Auto,
+    /// From log files.
+    File,
+    /// Through the container engine's API.
+    Api,
 }
 
 impl InputFlags {

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use super::deployments::view_selection::Audience;
 use super::inputs::targets::waiting_message;
-use super::inputs::{InputFlags, InputUse};
+use super::inputs::{InputFlags, InputUse, ReadMode};
 use super::run_report::{explain_empty_period, report, report_obstacles};
 use super::terminal::ColorFlag;
 use super::{CommandError, CommandResult, INTERRUPTED, fail, print_notice, progress, signals, usage};
@@ -178,29 +178,6 @@ pub enum LogFormat {
     Json,
     /// The original text.
     Raw,
-}
-
-/// How container logs are read.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-pub enum ReadMode {
-    /// From log files if possible, else through the API.
-    #[default]
-    Auto,
-    /// From log files.
-    File,
-    /// Through the container engine's API.
-    Api,
-}
-
-impl ReadMode {
-    /// Returns the value of the source's `read` setting.
-    fn as_str(self) -> &'static str {
-        match self {
-            ReadMode::Auto => "auto",
-            ReadMode::File => "file",
-            ReadMode::Api => "api",
-        }
-    }
 }
 
 /// How many records are shown.
@@ -541,12 +518,7 @@ impl LogsArgs {
             LogFormat::Json => "json",
             LogFormat::Raw => "raw",
         };
-        let color = match self.color {
-            _ if self.no_color || self.output.is_some() => "never",
-            ColorFlag::Always => "always",
-            ColorFlag::Never => "never",
-            ColorFlag::Auto => "auto",
-        };
+        let color = if self.no_color || self.output.is_some() { ColorFlag::Never } else { self.color };
         let mut console = json!({
             "format": format, "color": color, "utc": self.input.utc, "order": "time", "timestamps": self.timestamps,
         });
@@ -631,7 +603,7 @@ pub fn run(args: &LogsArgs) -> CommandResult {
         implies_all: args.follow || args.build_filter().is_some(),
         needs_records: args.is_check(),
         has_events: args.events,
-        read_mode: args.read.as_str(),
+        read_mode: args.read,
         tail: arguments.archives.first().and_then(|_| seek::archive_tail(&args, env, period)),
     };
     let inputs = args.input.resolve(&arguments, period, &purpose)?;

@@ -9,7 +9,8 @@ use terminal_size::{Width, terminal_size};
 const DEFAULT_WIDTH: usize = 80;
 
 /// Whether to write colours.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, serde::Serialize)]
+#[serde(rename_all = "lowercase")]
 pub enum ColorFlag {
     /// Use colours if the output is a terminal that supports them.
     #[default]

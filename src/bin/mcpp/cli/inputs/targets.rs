@@ -62,7 +62,7 @@ pub(super) fn resolve(
 
         let mut settings = flags.selection.to_source_of(&view.selection, &targets);
         settings["events"] = purpose.has_events.into();
-        settings["read"] = purpose.read_mode.into();
+        settings["read"] = serde_json::json!(purpose.read_mode);
         let to_input = |engine: ListedEngine| match engine.error() {
             // A followed source waits for its engine.
             Some(_) if !follows => Input::UnreachableEngine,
