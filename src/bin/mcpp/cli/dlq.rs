@@ -21,12 +21,10 @@ use mcpp::pipeline::plan::{CheckOptions, Plan};
 use mcpp::pipeline::sinks::shared::dead_letter::files::{self, StoredLetter};
 
 use super::{
-    CommandError, CommandResult, DONE, UNDELIVERED, USAGE, diagnostics, fail, print, print_notice, signals,
-    usage,
+    CommandError, CommandResult, DONE, UNDELIVERED, USAGE, diagnostics, existing_data_dir, fail, print,
+    print_notice, signals, usage,
 };
-use locations::{
-    DataDirFlag, DlqDirectory, DlqScope, directories, directory_of, load, report_io_error, warn_if_none,
-};
+use locations::{DlqDirectory, DlqScope, directories, directory_of, load, report_io_error, warn_if_none};
 
 mod locations;
 
@@ -92,8 +90,9 @@ struct DlqShowArgs {
 struct DlqReplayArgs {
     /// Sink name, as in the pipeline file.
     sink: String,
-    #[command(flatten)]
-    place: DataDirFlag,
+    /// The data directory of `mcpp run`.
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
     /// Pipeline file that defines the sink. Default: ./mcpp.yaml, else /etc/mcpp/*.yaml.
     #[arg(long, value_name = "FILE")]
     pipeline: Vec<PathBuf>,
@@ -149,8 +148,7 @@ fn list(args: &DlqListArgs) -> CommandResult {
                 summary.bytes += std::fs::metadata(&file).map_or(0, |metadata| metadata.len());
                 files::for_each_line(&file, |line| summary.add(line)).map_err(report_io_error(&file))?;
             }
-            let dir = DlqDirectory { pipeline: dir.pipeline.clone(), path: path.clone() };
-            rows.push((sink, dir, summary));
+            rows.push((sink, dir.clone(), summary));
         }
     }
     if args.format == DlqFormat::Json {
@@ -270,7 +268,7 @@ fn replay(args: &DlqReplayArgs) -> CommandResult {
     let cancelled = Arc::new(AtomicBool::new(false));
     cancel_on_signal(&cancelled)?;
     let mut replay = Replay::new(&plan.branches[at], filter.as_ref(), &cancelled);
-    let dir = directory_of(&args.place, &plan)?.path;
+    let dir = directory_of(&existing_data_dir(args.data_dir.as_deref())?, &plan)?.path;
     files::rotate(&dir, &args.sink).map_err(report_io_error(&dir))?;
     for file in files::files(&dir, &args.sink).map_err(report_io_error(&dir))? {
         let on_unsendable = |number, why| {

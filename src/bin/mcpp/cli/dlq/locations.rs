@@ -13,24 +13,19 @@ use mcpp::pipeline::engine;
 use mcpp::pipeline::plan::{CheckedPipeline, Plan};
 use mcpp::pipeline::sinks::shared::dead_letter::files;
 
-#[derive(Clone, Debug, Args)]
-pub(super) struct DataDirFlag {
-    /// The data directory of `mcpp run`.
-    #[arg(long, value_name = "DIR")]
-    pub(super) data_dir: Option<PathBuf>,
-}
-
 /// Selects the pipelines whose dead letters are used.
 #[derive(Clone, Debug, Args)]
 pub(super) struct DlqScope {
-    #[command(flatten)]
-    pub(super) place: DataDirFlag,
+    /// The data directory of `mcpp run`.
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
     /// Limit to this pipeline, given by name or file.
     #[arg(long, value_name = "NAME|FILE")]
     pub(super) pipeline: Option<String>,
 }
 
 /// A dead-letter directory.
+#[derive(Clone)]
 pub(super) struct DlqDirectory {
     /// The owning pipeline.
     pub(super) pipeline: String,
@@ -44,19 +39,14 @@ impl DlqDirectory {
     }
 }
 
-fn resolve_data_dir(flag: &DataDirFlag) -> Result<PathBuf, CommandError> {
-    existing_data_dir(flag.data_dir.as_deref())
-}
-
 /// Returns the dead-letter directory of a pipeline file.
-pub(super) fn directory_of(flag: &DataDirFlag, plan: &Plan) -> Result<DlqDirectory, CommandError> {
-    let name =
-        engine::state_name(&resolve_data_dir(flag)?, plan).map_err(|error| fail(error_chain(&error)))?;
-    directory_named(flag, name)
+pub(super) fn directory_of(data_dir: &Path, plan: &Plan) -> Result<DlqDirectory, CommandError> {
+    let name = engine::state_name(data_dir, plan).map_err(|error| fail(error_chain(&error)))?;
+    directory_named(data_dir, name)
 }
 
-fn directory_named(flag: &DataDirFlag, pipeline: String) -> Result<DlqDirectory, CommandError> {
-    let home = resolve_data_dir(flag)?.join(&pipeline);
+fn directory_named(data_dir: &Path, pipeline: String) -> Result<DlqDirectory, CommandError> {
+    let home = data_dir.join(&pipeline);
     if !home.is_dir() {
         return Err(fail(format!(
             "no saved data for pipeline `{pipeline}`; `mcpp dlq list` shows the pipelines with dead letters, and `name:` in a \
@@ -68,15 +58,16 @@ fn directory_named(flag: &DataDirFlag, pipeline: String) -> Result<DlqDirectory,
 
 /// Returns the dead-letter directory of the selected pipeline, or those of all pipelines.
 pub(super) fn directories(scope: &DlqScope) -> Result<Vec<DlqDirectory>, CommandError> {
+    let data_dir = existing_data_dir(scope.data_dir.as_deref())?;
     let Some(named) = &scope.pipeline else {
-        let all = pipeline_dirs(&resolve_data_dir(&scope.place)?).into_iter();
+        let all = pipeline_dirs(&data_dir).into_iter();
         let all = all.map(|(pipeline, home)| DlqDirectory { pipeline, path: home.join("dead-letters") });
         return Ok(all.filter(|dir| dir.path.is_dir()).collect());
     };
     if Path::new(named).is_file() {
-        return load(&[named.into()])?.iter().map(|plan| directory_of(&scope.place, plan)).collect();
+        return load(&[named.into()])?.iter().map(|plan| directory_of(&data_dir, plan)).collect();
     }
-    Ok(vec![directory_named(&scope.place, named.clone())?])
+    Ok(vec![directory_named(&data_dir, named.clone())?])
 }
 
 /// Loads the pipelines in these files.
