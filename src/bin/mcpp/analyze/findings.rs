@@ -67,10 +67,7 @@ pub fn to_report(mut totals: Totals, mut earlier: Option<(&str, Totals)>) -> Rep
     let mut report = Report {
         records: totals.records(),
         unparsed: totals.damaged,
-        partial: false,
-        not_understood: Vec::new(),
         folded_errors: Some(totals.folded_errors).filter(|count| *count > 0),
-        zone: None,
         gaps: totals.gaps,
         first: period.map(|(first, _)| Timestamp(first)),
         last: period.map(|(_, last)| Timestamp(last)),

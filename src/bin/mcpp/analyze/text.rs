@@ -41,6 +41,10 @@ struct Section {
     rows: Vec<Vec<String>>,
 }
 
+fn section(title: &str, header: &'static [&'static str], left: usize, rows: Vec<Vec<String>>) -> Section {
+    Section { title: title.to_owned(), header, left, rows }
+}
+
 /// Writes times with as much of the date as the period needs.
 #[derive(Clone, Copy)]
 struct Clock(Option<(Nanos, Nanos)>, DefaultZone);
@@ -216,12 +220,7 @@ fn comparison(compare: &Comparison, clock: Clock, top: usize) -> Section {
         _ if rows.is_empty() => ": nothing is new, slower or gone",
         _ => "",
     };
-    Section {
-        title: format!("AGAINST {name}{remark}"),
-        header: &["", "where", "when", "count", "what"],
-        left: 3,
-        rows,
-    }
+    section(&format!("AGAINST {name}{remark}"), &["", "where", "when", "count", "what"], 3, rows)
 }
 
 fn tools<'a>(title: &str, tools: impl IntoIterator<Item = &'a ToolRow>) -> Section {
@@ -234,12 +233,11 @@ fn tools<'a>(title: &str, tools: impl IntoIterator<Item = &'a ToolRow>) -> Secti
         vec![name, calls, errors, rate, p50, p95, max, tool.last_error.clone().unwrap_or_default()]
     };
     let header = &["tool", "calls", "failed", "rate", "p50", "p95", "max", "last error"];
-    Section { title: title.to_owned(), header, left: 1, rows: tools.into_iter().map(row).collect() }
+    section(title, header, 1, tools.into_iter().map(row).collect())
 }
 
 /// The tables that only a relay's lines fill.
 fn relay_sections(report: &Report) -> [Section; 6] {
-    let section = |title: &str, header, left, rows| Section { title: title.to_owned(), header, left, rows };
     let outputs = report.start_problems.iter().filter(|problem| !problem.is_over).flat_map(|problem| {
         let lines = Vec::from_iter(
             problem.stderr.iter().flat_map(|text| text.lines()).filter(|line| !line.trim().is_empty()),
@@ -329,7 +327,6 @@ fn relay_sections(report: &Report) -> [Section; 6] {
 
 fn sections(report: &Report, top: usize) -> Vec<Section> {
     let clock = clock(report);
-    let section = |title: &str, header, left, rows| Section { title: title.to_owned(), header, left, rows };
     let groups = |with_frame: bool| {
         let groups = report.error_groups.iter().filter(|group| group.frame.is_some() == with_frame);
         groups.map(|group| group_cells(group, clock)).collect()

@@ -104,6 +104,7 @@ pub(super) struct ErrorKey {
 }
 
 /// The errors with one key.
+#[derive(Default)]
 pub(super) struct ErrorKind {
     pub(super) count: u64,
     /// Those that are a relay's failed calls.
@@ -143,6 +144,7 @@ struct Sizes {
 }
 
 /// The counts of one period.
+#[derive(Default)]
 pub struct Totals {
     pub(super) deployments: Vec<Deployment>,
     pub(super) servers: Vec<Server>,
@@ -162,18 +164,7 @@ pub struct Totals {
 impl Totals {
     /// Creates empty totals. With `charts_durations`, the tools' series have durations.
     pub fn new(charts_durations: bool) -> Totals {
-        Totals {
-            deployments: Vec::new(),
-            servers: Vec::new(),
-            times: Timeline::new(SECOND),
-            damaged: 0,
-            gaps: 0,
-            folded_errors: 0,
-            deployment_index: FxHashMap::default(),
-            server_index: FxHashMap::default(),
-            sizes: Sizes::default(),
-            charts_durations,
-        }
+        Totals { times: Timeline::new(SECOND), charts_durations, ..Totals::default() }
     }
 
     /// Fails if a limit is exceeded. The totals are then incomplete.
@@ -343,16 +334,8 @@ impl Totals {
         let key = ErrorKey { tool: tool.to_vec(), mask: text.mask, frame: text.frame };
         let kind = server.errors.entry(key).or_insert_with(|| {
             self.sizes.error_kinds += 1;
-            let (span, series) = (TimeSpan::default(), Timeline::new(self.times.step()));
-            ErrorKind {
-                count: 0,
-                relayed: 0,
-                uncounted: 0,
-                is_bare,
-                span,
-                example: (Nanos::MAX, String::new()),
-                series,
-            }
+            let series = Timeline::new(self.times.step());
+            ErrorKind { is_bare, example: (Nanos::MAX, String::new()), series, ..ErrorKind::default() }
         });
         let time = error.time.unwrap_or(Nanos::MAX);
         let example = (time <= kind.example.0).then(|| (time, to_example(&texts[text.whole])));
