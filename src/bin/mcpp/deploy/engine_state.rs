@@ -7,7 +7,9 @@ use futures_util::StreamExt as _;
 use serde_json::Value;
 
 use super::host::{Host, resolve_links};
-use super::spec::{DEFAULT_BRIDGE, MountSource, NAMESPACE_MODES, PortSpec, elements, text, texts};
+use super::spec::{
+    ContainerSpec, DEFAULT_BRIDGE, MountSource, NAMESPACE_MODES, PortSpec, elements, text, texts,
+};
 use mcpp::base::sorting::IntoMap as _;
 use mcpp::containers::deployment::ContainerState;
 use mcpp::containers::group::{GROUP, SLOT};
@@ -168,6 +170,11 @@ impl ExistingContainer {
             let mount = resolved(mount);
             data.contains(&mount) || !is_system && mount.contains(&data)
         })
+    }
+
+    /// Whether it has the name of `spec`, or is in its group.
+    pub(super) fn is_deployment_of(&self, spec: &ContainerSpec) -> bool {
+        self.name == spec.name || self.group.is_some() && self.group.as_deref() == spec.group()
     }
 
     /// The name of its group, or else its own.

@@ -27,10 +27,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Whether the container takes the place of one that `is_so`.
 fn replaces(plan: &Plan, spec: &ContainerSpec, is_so: impl Fn(&ExistingContainer) -> bool) -> bool {
-    let is_same = |old: &ExistingContainer| {
-        old.name == spec.name || old.group.is_some() && old.group.as_deref() == spec.group()
-    };
-    plan.replaced.iter().any(|old| is_same(old) && is_so(old))
+    plan.replaced.iter().any(|old| old.is_deployment_of(spec) && is_so(old))
 }
 
 impl Transaction<'_> {

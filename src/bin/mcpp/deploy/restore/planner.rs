@@ -276,11 +276,8 @@ impl Planner<'_> {
     /// Finds the volumes that the present containers use in place of those in `specs`. They have the present data.
     fn find_successors(&self, specs: &[ContainerSpec]) -> BTreeMap<String, String> {
         let volume = |source: &MountSource| source.volume_name().map(str::to_owned);
-        let present = self.state.containers.iter().filter(|one| {
-            specs.iter().any(|spec| {
-                spec.name == one.name || spec.group().is_some() && spec.group() == one.group.as_deref()
-            })
-        });
+        let present =
+            self.state.containers.iter().filter(|one| specs.iter().any(|spec| one.is_deployment_of(spec)));
         let in_use: BTreeSet<String> =
             present.clone().flat_map(|one| &one.mounts).filter_map(volume).collect();
         let saved = specs.iter().flat_map(|spec| &spec.mounts).filter_map(|mount| volume(&mount.source));
@@ -535,9 +532,7 @@ impl Planner<'_> {
     fn bystanders(&self, data: &MountSource, specs: &[ContainerSpec]) -> Vec<&str> {
         let is_chosen = |one: &ExistingContainer| {
             self.options.names.iter().any(|name| *name == one.name || name == one.deployment())
-                || specs.iter().any(|spec| {
-                    spec.name == one.name || spec.group().is_some() && spec.group() == one.group.as_deref()
-                })
+                || specs.iter().any(|spec| one.is_deployment_of(spec))
         };
         let users = self
             .state
