@@ -355,7 +355,6 @@ impl DeployArgs {
             labels: self.label.clone(),
             networks: self.network.clone(),
             allows_unhealthy: self.group.force,
-            directory_name: None,
             address: self.address.map(|address| {
                 if address == Ipv4Addr::UNSPECIFIED { String::new() } else { address.to_string() }
             }),
@@ -367,8 +366,7 @@ impl DeployArgs {
             limits: Limits { memory: self.memory, nano_cpus: self.cpu },
             may_pull: !self.no_pull,
             must_pull: self.pull,
-            previous: None,
-            balancer_replaces: None,
+            ..DeployRequest::default()
         })
     }
 

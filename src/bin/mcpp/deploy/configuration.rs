@@ -174,17 +174,10 @@ impl Configuration {
         let mut used = Vec::new();
         for (name, property) in template.properties() {
             let mut words = name.split('_');
-            let first = words.next().unwrap_or_default().to_owned();
-            let camel = words.fold(first, |all, word| {
-                let mut letters = word.chars();
-                all + &letters
-                    .next()
-                    .map(char::to_uppercase)
-                    .into_iter()
-                    .flatten()
-                    .chain(letters)
-                    .collect::<String>()
-            });
+            let mut camel = words.next().unwrap_or_default().to_owned();
+            for mut letters in words.map(str::chars) {
+                camel.extend(letters.next().into_iter().flat_map(char::to_uppercase).chain(letters));
+            }
             let mut paths =
                 Vec::from_iter([name.to_owned()].into_iter().chain(property.file_mapping.clone()));
             paths.extend(

@@ -250,17 +250,8 @@ impl Journal {
         });
     }
 
-    /// Finishes the journals that killed commands have left for this engine.
-    pub async fn recover(deployer: &Deployer) {
-        for entry in fs::read_dir(deployer.host.pending_dir()).into_iter().flatten().flatten() {
-            if let Some(journal) = Journal::open_abandoned(entry.path(), deployer) {
-                journal.finish(deployer).await;
-            }
-        }
-    }
-
     /// Returns the journal with its remaining steps, unless its command runs or it is for another engine.
-    fn open_abandoned(path: PathBuf, deployer: &Deployer) -> Option<Journal> {
+    pub fn open_abandoned(path: PathBuf, deployer: &Deployer) -> Option<Journal> {
         let (mut file, mut text) = (File::open(&path).ok()?, Vec::new());
         file.try_lock().ok()?;
         // Its command may have deleted it meanwhile.

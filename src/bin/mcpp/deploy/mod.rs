@@ -220,11 +220,7 @@ impl Deployer {
     }
 
     async fn pause(&self, time: std::time::Duration) -> Result<(), DeployError> {
-        self.interruptible(async {
-            tokio::time::sleep(time).await;
-            Ok(())
-        })
-        .await
+        self.interruptible(tokio::time::sleep(time).map(Ok)).await
     }
 
     /// The same deployer, for work that no signal may interrupt.

@@ -30,7 +30,11 @@ impl Deployer {
     /// Undoes or completes the changes of commands that were killed, as far as the intent allows.
     /// Call it before planning.
     pub async fn recover(&self) {
-        Journal::recover(self).await;
+        for entry in fs::read_dir(self.host.pending_dir()).into_iter().flatten().flatten() {
+            if let Some(journal) = Journal::open_abandoned(entry.path(), self) {
+                journal.finish(self).await;
+            }
+        }
     }
 
     /// Runs `work`, and undoes its changes if it fails.
