@@ -7,7 +7,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::alert_files::AlertFiles;
 use super::diagnostics::print_report;
@@ -116,10 +116,7 @@ pub fn run(args: &CheckArgs, rules: &[PathBuf]) -> CommandResult {
         failed |= checked.report.has_errors();
         let name = checked.report.files.all().first().map_or("", |file| file.name.as_str());
         let probed = match &checked.plan {
-            Some(plan) if args.connect => match probe::probe(plan) {
-                Ok(probed) => probed,
-                Err(error) => return Err(fail(error_chain(&error))),
-            },
+            Some(plan) if args.connect => probe::probe(plan).map_err(|error| fail(error_chain(&error)))?,
             _ => Vec::new(),
         };
         unreachable |= probed.iter().any(probe::ProbeResult::failed);
@@ -151,9 +148,7 @@ pub fn run(args: &CheckArgs, rules: &[PathBuf]) -> CommandResult {
     }
     if args.format == CheckFormat::Json {
         let ok = !failed && !unreachable;
-        out = serde_json::to_string_pretty(&json!({ "ok": ok, "files": Value::Array(files) }))
-            .unwrap_or_default();
-        out.push('\n');
+        out = format!("{:#}\n", json!({ "ok": ok, "files": files }));
     }
     let printed = super::print(&out);
     Ok(match (failed, unreachable) {

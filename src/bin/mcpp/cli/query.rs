@@ -67,12 +67,7 @@ pub fn run(args: &QueryArgs) -> CommandResult {
         }
         Err(error) => return Err(fail(error)),
     }
-    if outcome.gaps() > 0 {
-        print_notice(&format!(
-            "gaps in the logs: {}; their records are missing from the result",
-            outcome.gaps()
-        ));
-    }
+    super::run_report::report_gaps(&outcome);
     if account.ending == Ending::Interrupted {
         print_notice("interrupted: the result is partial");
     } else if !account.is_whole() {

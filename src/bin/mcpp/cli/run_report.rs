@@ -59,6 +59,11 @@ pub(super) fn report_watcher(outcome: &RunOutcome) -> u8 {
 /// Prints what a read lacks, for a command that hides the warnings of its sources.
 pub(super) fn report_missing_records(outcome: &ReadOutcome) {
     outcome.losses(|_| true).iter().for_each(|loss| print_notice(loss));
+    report_gaps(outcome);
+}
+
+/// Says that the result lacks the records of the gaps in the logs.
+pub(super) fn report_gaps(outcome: &ReadOutcome) {
     if outcome.gaps() > 0 {
         print_notice(&format!(
             "gaps in the logs: {}; their records are missing from the result",

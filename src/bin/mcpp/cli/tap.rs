@@ -63,12 +63,9 @@ pub fn run(args: &TapArgs) -> CommandResult {
     }
     let dir = existing_data_dir(args.data_dir.as_deref())?;
     let name = pipeline_name(&args.pipeline, &dir);
-    let stream = match connect(&dir.join(&name))
+    let stream = connect(&dir.join(&name))
         .and_then(|mut stream| stream.write_all(request.as_bytes()).map(|()| stream))
-    {
-        Ok(stream) => stream,
-        Err(cause) => return Err(fail(describe_failure(&name, &dir, &cause))),
-    };
+        .map_err(|cause| fail(describe_failure(&name, &dir, &cause)))?;
     match print_events(stream, args.limit.map_or(u64::MAX, NonZeroU64::get)) {
         Ok(ended) => ended,
         Err(cause) if cause.kind() == ErrorKind::BrokenPipe => Ok(DONE),

@@ -42,15 +42,9 @@ impl ProbeResult {
     }
 
     pub(super) fn to_json(&self) -> Value {
-        let (description, error) = (self.result.as_ref().ok(), self.result.as_ref().err());
-        let mut entry = json!({ self.role: self.name, "kind": self.kind, "ok": error.is_none() });
-        if let Some(description) = description {
-            entry["said"] = json!(description);
-        }
-        if let Some(error) = error {
-            entry["error"] = json!(error);
-        }
-        entry
+        let (Ok(text) | Err(text)) = &self.result;
+        let key = if self.failed() { "error" } else { "said" };
+        json!({ self.role: self.name, "kind": self.kind, "ok": !self.failed(), key: text })
     }
 }
 

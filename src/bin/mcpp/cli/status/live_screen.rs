@@ -29,13 +29,9 @@ impl LiveScreen {
     pub(super) fn show(&mut self, text: &str) -> std::io::Result<()> {
         let text = &*escape_painted(text);
         let mut out = std::io::stdout().lock();
-        if !self.terminal {
-            out.write_all(text.as_bytes())?;
-            return out.flush();
-        }
-        let height = height();
         let first = !std::mem::replace(&mut self.begun, true);
-        out.write_all(frame(text, height, first).as_bytes())?;
+        let text = if self.terminal { &frame(text, height(), first) } else { text };
+        out.write_all(text.as_bytes())?;
         out.flush()
     }
 }
