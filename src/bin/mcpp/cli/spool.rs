@@ -6,7 +6,6 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 
 use mcpp::base::event::Nanos;
-use mcpp::base::sorting::SharedSort as _;
 use mcpp::base::telemetry::error_chain;
 use mcpp::pipeline::sinks::shared::delivery::spool::{Spool, SpoolInfo};
 
@@ -47,14 +46,11 @@ pub fn run(args: &SpoolArgs) -> CommandResult {
     let SpoolSubcommand::Inspect(args) = &args.command;
     let dir = existing_data_dir(args.data_dir.as_deref())?;
     let (mut code, mut all, mut text) = (DONE, Vec::new(), String::new());
-    for directory in pipeline_dirs(&dir).iter().flat_map(|(_, home)| sink_dirs(&home.join("spool"))) {
-        let names: Vec<_> =
-            directory.components().rev().take(2).map(|part| part.as_os_str().to_string_lossy()).collect();
-        let [sink, pipeline] = names.as_slice() else { continue };
+    for (pipeline, sink, directory) in pipeline_dirs(&dir).iter().flat_map(|(_, home)| sink_dirs(home)) {
         match Spool::inspect(&directory) {
             Ok(found) => {
-                all.push(to_json(pipeline, sink, &directory, &found));
-                text += &to_text(pipeline, sink, &directory, &found);
+                all.push(to_json(&pipeline, &sink, &directory, &found));
+                text += &to_text(&pipeline, &sink, &directory, &found);
             }
             Err(error) => code = fail(error_chain(&error)).print(),
         }
@@ -66,16 +62,13 @@ pub fn run(args: &SpoolArgs) -> CommandResult {
     Ok(code.max(printed))
 }
 
-/// Lists the `SPOOL/PIPELINE/SINK` directories, sorted.
-fn sink_dirs(spool: &std::path::Path) -> Vec<PathBuf> {
-    let subdirs = |directory: &std::path::Path| {
-        let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
-        let mut folders: Vec<PathBuf> =
-            entries.map(|entry| entry.path()).filter(|path| path.is_dir()).collect();
-        folders.shared_sort();
-        folders
-    };
-    subdirs(spool).iter().flat_map(|pipeline| subdirs(pipeline)).collect()
+/// Lists the `spool/PIPELINE/SINK` directories with these two names, sorted.
+fn sink_dirs(home: &std::path::Path) -> Vec<(String, String, PathBuf)> {
+    let mut all = Vec::new();
+    for (pipeline, dir) in pipeline_dirs(&home.join("spool")) {
+        all.extend(pipeline_dirs(&dir).into_iter().map(|(sink, dir)| (pipeline.clone(), sink, dir)));
+    }
+    all
 }
 
 fn to_text(pipeline: &str, sink: &str, directory: &std::path::Path, found: &SpoolInfo) -> String {
