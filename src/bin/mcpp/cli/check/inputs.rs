@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use crate::cli::diagnostics::{is_pattern, similar_name};
-use mcpp::base::config::diagnostic::{Finding, Severity};
+use mcpp::base::config::diagnostic::Diags;
 use mcpp::base::config::pipeline_file::Component;
 use mcpp::base::config::report::Report;
 use mcpp::base::net::tasks;
@@ -40,23 +40,20 @@ pub(super) fn add_warnings(checked: &mut CheckedPipeline, connect: bool) {
     let Some(plan) = &checked.plan else { return };
     let entries = &checked.sources;
     let files = entries.iter().flat_map(|entry| input_patterns(entry, &checked.report));
-    let mut found: Vec<Finding> = files.filter_map(|files| files.to_finding()).collect();
+    let mut found = Diags::default();
+    files.for_each(|files| files.warn_if_unmatched(&mut found));
     for planned in &plan.sources {
         let Some(entry) = entries.iter().find(|entry| entry.name == planned.name) else { continue };
-        found.extend(container_warning(planned, entry.location.clone(), connect));
-        found.extend(planned.source.selection_warning().map(|message| Finding {
-            severity: Severity::Warning,
-            message,
-            range: entry.location.clone(),
-            label: "reads nothing".to_owned(),
-            help: None,
-        }));
+        check_containers(planned, entry.location.clone(), connect, &mut found);
+        if let Some(message) = planned.source.selection_warning() {
+            found.warning(entry.location.clone(), message, "reads nothing", None);
+        }
     }
     let report = &mut checked.report;
-    for finding in &mut found {
+    for finding in &mut found.findings {
         finding.message = report.secrets.mask(&finding.message);
     }
-    report.findings.extend(found);
+    report.findings.extend(found.findings);
     report.findings.shared_sort_by_key(|finding| finding.range.start);
 }
 
@@ -100,20 +97,16 @@ fn input_patterns(entry: &Component, report: &Report) -> Vec<InputPatterns> {
 }
 
 impl InputPatterns {
-    fn to_finding(&self) -> Option<Finding> {
+    fn warn_if_unmatched(&self, found: &mut Diags) {
         let until = Instant::now() + TIMEOUT;
         let mut unreadable = None;
         if self.paths.iter().any(|path| matches(path, until, &mut unreadable)) {
-            return None;
+            return;
         }
         let unreadable = || unreadable.map(|directory| self.describe(&PathProblem::Unreadable(directory)));
-        Some(Finding {
-            severity: Severity::Warning,
-            message: format!("no file matches {}", self.display_paths()),
-            range: self.range.clone(),
-            label: self.problem().or_else(unreadable).unwrap_or_else(|| "no such file".to_owned()),
-            help: Some(self.help()),
-        })
+        let message = format!("no file matches {}", self.display_paths());
+        let label = self.problem().or_else(unreadable).unwrap_or_else(|| "no such file".to_owned());
+        found.warning(self.range.clone(), message, label, Some(self.help()));
     }
 
     /// Formats the paths for messages.
@@ -209,25 +202,16 @@ fn path_problem(path: &Path) -> Option<PathProblem> {
     None
 }
 
-/// Returns a warning if a container source matches nothing or its container engine is unreachable.
-fn container_warning(planned: &PlannedSource, range: Range<usize>, connect: bool) -> Option<Finding> {
-    let (wanted, selection) = planned.containers()?;
+/// Warns if a container source matches nothing or its container engine is unreachable.
+fn check_containers(planned: &PlannedSource, range: Range<usize>, connect: bool, found: &mut Diags) {
+    let Some((wanted, selection)) = planned.containers() else { return };
     let environment = Environment::current();
     let (_, addresses) = discovery::candidates(wanted, &environment);
     let is_local = addresses.iter().all(|place| matches!(place, Ok(Address::Unix(_)) | Err(_)));
     if (!is_local || wanted.is_cluster()) && !connect {
-        return None;
+        return;
     }
-    let warning = |message: String, label: &str, help: Option<String>| {
-        Some(Finding {
-            severity: Severity::Warning,
-            message,
-            range: range.clone(),
-            label: label.to_owned(),
-            help,
-        })
-    };
-    let runtime = mcpp::base::net::local_runtime().ok()?;
+    let Ok(runtime) = mcpp::base::net::local_runtime() else { return };
     let response = tasks::block_on(&runtime, async {
         let request = async {
             let backend =
@@ -241,24 +225,17 @@ fn container_warning(planned: &PlannedSource, range: Range<usize>, connect: bool
     });
     match response {
         Ok(all) => {
-            let unmatched = selection.unmatched(&all)?;
+            let Some(unmatched) = selection.unmatched(&all) else { return };
             let help = "`mcpp run` waits for matching containers to appear";
-            warning(unmatched.to_string(), "matches nothing", Some(help.to_owned()))
+            found.warning(range, unmatched.to_string(), "matches nothing", Some(help.to_owned()));
         }
         // The file may be checked on a machine other than the one it will run on.
-        Err(_) if !connect => None,
+        Err(_) if !connect => {}
         Err(error) => {
             let (message, details) = error.split_once('\n').unwrap_or((&error, ""));
             let details = (!details.is_empty()).then(|| details.trim().to_owned());
-            warning(
-                message.to_owned(),
-                if wanted.is_cluster() {
-                    "cluster of this source"
-                } else {
-                    "container engine of this source"
-                },
-                details,
-            )
+            let backend = if wanted.is_cluster() { "cluster" } else { "container engine" };
+            found.warning(range, message, format!("{backend} of this source"), details);
         }
     }
 }

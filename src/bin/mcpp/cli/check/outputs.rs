@@ -7,28 +7,22 @@ use std::path::Path;
 
 use rustix::fs::{Access, access};
 
-use mcpp::base::config::diagnostic::{Finding, Severity};
+use mcpp::base::config::diagnostic::{Diags, Finding};
 use mcpp::pipeline::plan::CheckedPipeline;
 use mcpp::pipeline::sinks::shared::AnySink;
 
 /// One warning for each sink with such a file.
 pub(super) fn warnings(checked: &CheckedPipeline) -> Vec<Finding> {
-    let mut found = Vec::new();
+    let mut found = Diags::default();
     for branch in checked.plan.iter().flat_map(|plan| &plan.branches) {
         let AnySink::Sink(sink) = &branch.sink else { continue };
         let Some(entry) = checked.sinks.iter().find(|entry| entry.name == branch.name) else { continue };
         let Some(cause) = sink.output_paths().iter().find_map(|path| obstacle(path)) else { continue };
-        found.push(Finding {
-            severity: Severity::Warning,
-            message: format!("this user cannot write the file of sink `{}`", branch.name),
-            range: entry.settings().range_at(&["path"]),
-            label: cause.kind().to_string(),
-            help: Some(
-                "choose another directory; the packaged service may write to /var/log/mcpp".to_owned(),
-            ),
-        });
+        let message = format!("this user cannot write the file of sink `{}`", branch.name);
+        let help = "choose another directory; the packaged service may write to /var/log/mcpp".to_owned();
+        found.warning(entry.settings().range_at(&["path"]), message, cause.kind().to_string(), Some(help));
     }
-    found
+    found.findings
 }
 
 /// Why `path` cannot be written, or created with its missing directories.
