@@ -4,7 +4,6 @@
 //! still checks the error rate of a tool without durations.
 
 use std::path::Path;
-use std::sync::Arc;
 
 use serde_json::json;
 
@@ -101,14 +100,7 @@ impl Assertion {
 
     /// Tests each row.
     pub fn check<'a>(&self, rows: &'a [ToolRow]) -> Verdict<'a> {
-        let (key, name) = (String::new(), String::new());
-        let partition = Arc::new(PartitionId {
-            key,
-            name,
-            path: None,
-            identity: Identity::Stream,
-            origin: Arc::default(),
-        });
+        let partition = PartitionId::unnamed(Identity::Stream);
         let (mut verdict, mut scratch) = (Verdict::default(), EvalScratch::default());
         for row in rows {
             let mut batch = Batch::new(partition.clone(), Text::default());

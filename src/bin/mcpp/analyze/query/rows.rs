@@ -2,12 +2,10 @@
 //!
 //! The same bytes serve as a row, as the key of a group and as the last criterion of a sort.
 
-use std::sync::Arc;
-
 use mcpp::base::event::time_resolution::DefaultZone;
 use mcpp::base::event::{
-    Batch, Cursor, DAY, Event, Field, FieldDemand, HOUR, Identity, Level, NO_TIME, Nanos, Origin,
-    PartitionId, RecordField, Row, SharedOrigin, Span, Text, Value,
+    Batch, Cursor, DAY, Event, Field, FieldDemand, HOUR, Identity, Level, NO_TIME, Nanos, PartitionId,
+    RecordField, Row, Span, Text, Value,
 };
 use mcpp::base::text::ndjson;
 use mcpp::pipeline::expr::{EvalScratch, Expr, ValueExpr, plain};
@@ -220,15 +218,7 @@ impl<'a> RowBatches<'a> {
     /// Adds a row's encoded values. Returns whether the batch is full.
     pub fn push(&mut self, values: &[u8]) -> bool {
         let (batch, keys) = self.open.get_or_insert_with(|| {
-            let origin = SharedOrigin::new(Origin::default());
-            let partition = PartitionId {
-                key: String::new(),
-                name: String::new(),
-                path: None,
-                identity: Identity::Stream,
-                origin,
-            };
-            let mut batch = Batch::new(Arc::new(partition), Text::default());
+            let mut batch = Batch::new(PartitionId::unnamed(Identity::Stream), Text::default());
             batch.rows.reserve(Self::MAX_ROWS);
             let keys = self.names.iter().map(|name| batch.text.push(name.as_bytes())).collect();
             (batch, keys)
