@@ -17,12 +17,12 @@ use futures_util::StreamExt as _;
 
 use super::archive::{self, ArchiveWriter};
 use super::engine_state::EngineState;
-use super::host::resolve_links;
 use super::image::{self, split_reference};
 use super::manifest::{Consistency, Manifest, NetworkSpec, Section, VERSION, VolumeSpec};
 use super::mount_data::{self, SectionInput};
 use super::spec::{ContainerSpec, DEFAULT_BRIDGE, MountSource, Readiness, text, texts};
 use super::{DeployError, Deployer};
+use mcpp::base::config::canonical_path::resolve_path;
 use mcpp::base::event::time::{to_rfc3339, unix_now};
 use mcpp::base::lexer::percent::percent_encode;
 use mcpp::base::sorting::SharedSort as _;
@@ -78,7 +78,7 @@ enum Attempt {
 impl Deployer {
     /// Writes a backup, or leaves nothing behind.
     pub async fn backup(&self, request: &BackupRequest) -> Result<BackupSummary, DeployError> {
-        let output = &resolve_links(&self.host.to_absolute(&request.output.to_string_lossy()));
+        let output = &resolve_path(&self.host.to_absolute(&request.output.to_string_lossy()));
         if output.metadata().is_ok_and(|metadata| !metadata.is_file()) {
             return Err(DeployError::refused(format!(
                 "{} is not a file; name one with --output",
@@ -94,7 +94,7 @@ impl Deployer {
                 Section::Templates(path) => (SectionInput::Directory(path), &MountSource::Path(path.clone())),
                 Section::Mount(source) => (SectionInput::Mount(source, image_for(source, &manifest)), source),
             };
-            if matches!(source, MountSource::Path(dir) if output.starts_with(resolve_links(dir))) {
+            if matches!(source, MountSource::Path(dir) if output.starts_with(resolve_path(dir))) {
                 return Err(DeployError::refused(format!(
                     "the backup cannot be inside {source}; choose another --output"
                 )));
@@ -341,10 +341,10 @@ fn resolve_inner_links(specs: &mut [ContainerSpec]) {
         specs.iter().flat_map(|spec| &spec.mounts).map(|mount| mount.source.clone()).collect();
     for mount in specs.iter_mut().flat_map(|spec| &mut spec.mounts) {
         let MountSource::Path(path) = &mut mount.source else { continue };
-        let target = resolve_links(path);
+        let target = resolve_path(path);
         let mut outer =
             path.ancestors().skip(1).filter(|dir| all.contains(&MountSource::Path(dir.to_path_buf())));
-        if outer.any(|dir| !target.starts_with(resolve_links(dir))) {
+        if outer.any(|dir| !target.starts_with(resolve_path(dir))) {
             *path = target;
         }
     }

@@ -6,10 +6,11 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use serde_json::Value;
 
-use super::host::{Host, resolve_links};
+use super::host::Host;
 use super::spec::{
     ContainerSpec, DEFAULT_BRIDGE, MountSource, NAMESPACE_MODES, PortSpec, elements, text, texts,
 };
+use mcpp::base::config::canonical_path::resolve_path;
 use mcpp::base::sorting::IntoMap as _;
 use mcpp::containers::deployment::ContainerState;
 use mcpp::containers::group::{GROUP, SLOT};
@@ -161,7 +162,7 @@ impl ExistingContainer {
     /// Whether it mounts any of `data`, or a directory above it that is not the system's.
     pub(super) fn uses(&self, data: &MountSource, host: &Host) -> bool {
         let resolved = |source: &MountSource| match source {
-            MountSource::Path(path) if host.is_local => MountSource::Path(resolve_links(path)),
+            MountSource::Path(path) if host.is_local => MountSource::Path(resolve_path(path)),
             other => other.clone(),
         };
         let data = resolved(data);

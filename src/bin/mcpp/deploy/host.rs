@@ -119,13 +119,6 @@ pub(super) fn has_data(path: &Path) -> bool {
     std::fs::read_dir(path).map_or_else(|_| path.exists(), |mut entries| entries.next().is_some())
 }
 
-/// Follows the links in the part of a path that exists.
-pub(super) fn resolve_links(path: &Path) -> PathBuf {
-    let mut known =
-        path.ancestors().filter_map(|dir| Some((dir.canonicalize().ok()?, path.strip_prefix(dir).ok()?)));
-    known.next().map_or_else(|| path.to_owned(), |(dir, rest)| dir.iter().chain(rest).collect())
-}
-
 fn bind(address: &str, port: u16) -> std::io::Result<TcpListener> {
     TcpListener::bind((address.parse().unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)), port))
 }

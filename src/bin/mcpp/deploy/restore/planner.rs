@@ -8,12 +8,13 @@ use rustix::fs::{Access, access};
 
 use crate::deploy::archive::Archive;
 use crate::deploy::engine_state::{EngineState, ExistingContainer};
-use crate::deploy::host::{Host, has_data, resolve_links};
+use crate::deploy::host::{Host, has_data};
 use crate::deploy::image::{self, Pull};
 use crate::deploy::manifest::{NetworkSpec, Section};
 use crate::deploy::plan::{DataRestore, Plan};
 use crate::deploy::spec::{ContainerSpec, MountSource, Readiness, text};
 use crate::deploy::{DeployError, Deployer, secrets};
+use mcpp::base::config::canonical_path::resolve_path;
 use mcpp::base::config::suggest;
 use mcpp::base::self_container;
 use mcpp::base::sorting::IntoMap as _;
@@ -251,7 +252,7 @@ fn in_starting_order(mut pending: Vec<ContainerSpec>) -> Vec<ContainerSpec> {
 /// Follows links, so that data lands where a link points to.
 fn resolved(source: &MountSource) -> MountSource {
     match source {
-        MountSource::Path(path) => MountSource::Path(resolve_links(path)),
+        MountSource::Path(path) => MountSource::Path(resolve_path(path)),
         volume => volume.clone(),
     }
 }
