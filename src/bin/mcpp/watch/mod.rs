@@ -13,3 +13,4 @@ pub mod health;
 pub mod monitor;
 pub mod polls;
 pub mod trends;
+mod with_defaults;

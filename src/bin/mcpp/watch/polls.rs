@@ -21,6 +21,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::watch::health::{EnginePoll, Thresholds};
+use crate::watch::with_defaults::with_defaults;
 use mcpp::base::event::{BoxFuture, Nanos, nanos, unix_now};
 use mcpp::base::sorting::SharedSort as _;
 use mcpp::containers::discovery::EngineChoice;
@@ -71,24 +72,16 @@ impl WatchSettings {
     }
 }
 
-/// How servers are probed.
-#[derive(Clone, Copy, Debug)]
-pub struct ProbeSettings {
-    /// Timeout for listing a server's tools.
-    pub timeout: Duration,
-    /// Minimum time between the probes of a server that answers. Each probe adds lines to its log.
-    pub interval: Duration,
-    /// Whether they open sessions.
-    pub mode: ProbeMode,
-}
-
-impl Default for ProbeSettings {
-    fn default() -> Self {
-        ProbeSettings {
-            timeout: Duration::from_secs(5),
-            interval: Duration::from_secs(30),
-            mode: ProbeMode::Handshake,
-        }
+with_defaults! {
+    /// How servers are probed.
+    #[derive(Clone, Copy, Debug)]
+    pub struct ProbeSettings {
+        /// Timeout for listing a server's tools.
+        pub timeout: Duration = Duration::from_secs(5),
+        /// Minimum time between the probes of a server that answers. Each probe adds lines to its log.
+        pub interval: Duration = Duration::from_secs(30),
+        /// Whether they open sessions.
+        pub mode: ProbeMode = ProbeMode::Handshake,
     }
 }
 

@@ -21,6 +21,7 @@ use super::settings::{
 use crate::watch::health::HealthSettings;
 use crate::watch::health::thresholds::NotAnswering;
 use crate::watch::health::thresholds::ToolThresholds;
+use crate::watch::with_defaults::with_defaults;
 use mcpp::base::config::document::{self, Node, NodeValue};
 use mcpp::base::config::expand::{Secrets, VariableLookup, expand};
 use mcpp::base::config::source_files::SourceFiles;
@@ -37,52 +38,34 @@ use mcpp::mcp::client::ProbeMode;
 
 const MAX_RULES: usize = 1_000;
 
-/// The checked configuration of a monitor.
-#[derive(Clone, Debug)]
-pub struct AlertsConfig {
-    /// The user's rules, with each recording rule before those that read it.
-    pub rules: Vec<Rule>,
-    /// The names of the derived metrics that rules use.
-    pub(super) derived: BTreeSet<String>,
-    /// Receivers and routes.
-    pub notify: NotifyConfig,
-    /// Time between evaluations.
-    pub step: Duration,
-    /// Time between container polls, if it differs from `step`.
-    pub poll_interval: Option<Duration>,
-    /// The deployments to monitor; all if empty.
-    pub deployments: Vec<String>,
-    pub(super) defaults: Toggle<DefaultRules>,
-    pub(super) tool_thresholds: Vec<ToolThresholds>,
-    /// The repairs that the monitor may make.
-    pub actions: Option<Actions>,
-    /// The container label that names a deployment's team.
-    pub team_label: String,
-    /// The label `host`, instead of the machine's name.
-    pub host: Option<String>,
-    /// The dashboard in the browser, to which notifications link.
-    pub web: Option<WebConfig>,
-    /// The agents and aggregators to watch.
-    pub forwarders: Option<ForwarderSettings>,
-}
-
-impl Default for AlertsConfig {
-    fn default() -> Self {
-        AlertsConfig {
-            rules: Vec::new(),
-            derived: BTreeSet::new(),
-            notify: NotifyConfig::default(),
-            step: Duration::from_secs(15),
-            poll_interval: None,
-            deployments: Vec::new(),
-            defaults: Toggle::default(),
-            tool_thresholds: Vec::new(),
-            actions: None,
-            team_label: DEFAULT_TEAM_LABEL.to_owned(),
-            web: None,
-            host: None,
-            forwarders: None,
-        }
+with_defaults! {
+    /// The checked configuration of a monitor.
+    #[derive(Clone, Debug)]
+    pub struct AlertsConfig {
+        /// The user's rules, with each recording rule before those that read it.
+        pub rules: Vec<Rule>,
+        /// The names of the derived metrics that rules use.
+        pub(super) derived: BTreeSet<String>,
+        /// Receivers and routes.
+        pub notify: NotifyConfig,
+        /// Time between evaluations.
+        pub step: Duration = Duration::from_secs(15),
+        /// Time between container polls, if it differs from `step`.
+        pub poll_interval: Option<Duration>,
+        /// The deployments to monitor; all if empty.
+        pub deployments: Vec<String>,
+        pub(super) defaults: Toggle<DefaultRules>,
+        pub(super) tool_thresholds: Vec<ToolThresholds>,
+        /// The repairs that the monitor may make.
+        pub actions: Option<Actions>,
+        /// The container label that names a deployment's team.
+        pub team_label: String = DEFAULT_TEAM_LABEL.to_owned(),
+        /// The label `host`, instead of the machine's name.
+        pub host: Option<String>,
+        /// The dashboard in the browser, to which notifications link.
+        pub web: Option<WebConfig>,
+        /// The agents and aggregators to watch.
+        pub forwarders: Option<ForwarderSettings>,
     }
 }
 

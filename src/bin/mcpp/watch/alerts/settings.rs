@@ -10,6 +10,7 @@ use super::notify::NotifySettings;
 use crate::watch::health::thresholds::{
     Blind, CoverageLost, CrashLoop, Down, LogDisk, NotAnswering, Silent, Slower, ToolFailing, ToolThresholds,
 };
+use crate::watch::with_defaults::with_defaults;
 use mcpp::base::config::Interval;
 use mcpp::base::config::expand::VariableLookup;
 use mcpp::base::config::toggle::Toggle;
@@ -47,31 +48,21 @@ pub struct AlertsSettings {
     pub forwarders: Option<ForwarderSettings>,
 }
 
-/// The workloads that run mcpp in the monitored cluster.
-#[derive(Clone, Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields, default)]
-pub struct ForwarderSettings {
-    /// Their namespace. Defaults to `MCPP_FORWARDERS_NAMESPACE`.
-    pub namespace: Option<String>,
-    /// The name of the agents' DaemonSet. Defaults to `MCPP_FORWARDERS_AGENTS`.
-    pub agents: Option<String>,
-    /// Names or globs of the nodes that need no agent.
-    pub exempt_nodes: Vec<String>,
-    /// The name of the aggregators' workload. Defaults to `MCPP_FORWARDERS_AGGREGATORS`.
-    pub aggregators: Option<String>,
-    /// The port of their API.
-    pub port: u16,
-}
-
-impl Default for ForwarderSettings {
-    fn default() -> Self {
-        ForwarderSettings {
-            namespace: None,
-            agents: None,
-            exempt_nodes: Vec::new(),
-            aggregators: None,
-            port: 9600,
-        }
+with_defaults! {
+    /// The workloads that run mcpp in the monitored cluster.
+    #[derive(Clone, Debug, Deserialize, JsonSchema)]
+    #[serde(deny_unknown_fields, default)]
+    pub struct ForwarderSettings {
+        /// Their namespace. Defaults to `MCPP_FORWARDERS_NAMESPACE`.
+        pub namespace: Option<String>,
+        /// The name of the agents' DaemonSet. Defaults to `MCPP_FORWARDERS_AGENTS`.
+        pub agents: Option<String>,
+        /// Names or globs of the nodes that need no agent.
+        pub exempt_nodes: Vec<String>,
+        /// The name of the aggregators' workload. Defaults to `MCPP_FORWARDERS_AGGREGATORS`.
+        pub aggregators: Option<String>,
+        /// The port of their API.
+        pub port: u16 = 9600,
     }
 }
 
@@ -187,29 +178,20 @@ pub enum RuleKind {
     Recording,
 }
 
-/// Reactions to a deployment's health.
-#[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields, default)]
-pub struct Actions {
-    /// The reaction to critical health.
-    pub on_failure: FailureAction,
-    /// The reaction to a health warning.
-    pub on_warning: WarningAction,
-    /// Restarts of one container before the monitor gives up.
-    #[schemars(range(max = 1000))]
-    pub max_restarts: u32,
-    /// The pause before the first restart. It doubles with each restart.
-    pub restart_delay: Interval,
-}
-
-impl Default for Actions {
-    fn default() -> Self {
-        Actions {
-            on_failure: FailureAction::Alert,
-            on_warning: WarningAction::Ignore,
-            max_restarts: 3,
-            restart_delay: Interval(Duration::from_secs(10)),
-        }
+with_defaults! {
+    /// Reactions to a deployment's health.
+    #[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
+    #[serde(deny_unknown_fields, default)]
+    pub struct Actions {
+        /// The reaction to critical health.
+        pub on_failure: FailureAction = FailureAction::Alert,
+        /// The reaction to a health warning.
+        pub on_warning: WarningAction = WarningAction::Ignore,
+        /// Restarts of one container before the monitor gives up.
+        #[schemars(range(max = 1000))]
+        pub max_restarts: u32 = 3,
+        /// The pause before the first restart. It doubles with each restart.
+        pub restart_delay: Interval = Interval(Duration::from_secs(10)),
     }
 }
 

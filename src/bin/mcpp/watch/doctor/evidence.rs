@@ -6,54 +6,38 @@ use std::sync::LazyLock;
 use aho_corasick::AhoCorasick;
 use regex::bytes::Regex;
 
+use crate::watch::with_defaults::with_defaults;
 use mcpp::base::event::{Batch, Field, RowFlags, Value};
 use mcpp::pipeline::stages::extract::program_catalog;
 
-/// Evidence found in one deployment's log.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Evidence {
-    /// Records read.
-    pub records: u64,
-    /// Calls, errors, durations found.
-    pub counts: [u64; 3],
-    /// Calls without a tool name.
-    pub nameless: u64,
-    /// Calls that count as successes, although their results say `success: false`.
-    pub unflagged: u64,
-    /// Rank of the log format that each signal is counted from; 255 for none.
-    pub format_ranks: [u8; 3],
-    /// Index of the first library in the program catalog that the log matches.
-    pub library: Option<usize>,
-    /// Index of the first other entry that it matches.
-    pub program: Option<usize>,
-    /// Whether records are line-wrapped by Rich.
-    pub wrapped: bool,
-    /// Whether the log contains JSON-RPC messages.
-    pub protocol: bool,
-    /// Whether the log contains lines of `mcpp wrap` or `mcpp proxy`.
-    pub relay: bool,
-    /// The lowest port on which the server reports listening.
-    pub port: Option<u16>,
-    /// Whether the server reports listening on 127.0.0.1.
-    pub loopback: bool,
-}
-
-impl Default for Evidence {
-    fn default() -> Evidence {
-        Evidence {
-            records: 0,
-            counts: [0; 3],
-            nameless: 0,
-            unflagged: 0,
-            format_ranks: [mcpp::base::event::NO_FORMAT; 3],
-            library: None,
-            program: None,
-            wrapped: false,
-            protocol: false,
-            relay: false,
-            port: None,
-            loopback: false,
-        }
+with_defaults! {
+    /// Evidence found in one deployment's log.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub struct Evidence {
+        /// Records read.
+        pub records: u64,
+        /// Calls, errors, durations found.
+        pub counts: [u64; 3],
+        /// Calls without a tool name.
+        pub nameless: u64,
+        /// Calls that count as successes, although their results say `success: false`.
+        pub unflagged: u64,
+        /// Rank of the log format that each signal is counted from; 255 for none.
+        pub format_ranks: [u8; 3] = [mcpp::base::event::NO_FORMAT; 3],
+        /// Index of the first library in the program catalog that the log matches.
+        pub library: Option<usize>,
+        /// Index of the first other entry that it matches.
+        pub program: Option<usize>,
+        /// Whether records are line-wrapped by Rich.
+        pub wrapped: bool,
+        /// Whether the log contains JSON-RPC messages.
+        pub protocol: bool,
+        /// Whether the log contains lines of `mcpp wrap` or `mcpp proxy`.
+        pub relay: bool,
+        /// The lowest port on which the server reports listening.
+        pub port: Option<u16>,
+        /// Whether the server reports listening on 127.0.0.1.
+        pub loopback: bool,
     }
 }
 

@@ -2,35 +2,25 @@
 
 use super::Thresholds;
 use super::thresholds::{ToolFailing, ToolThresholds};
+use crate::watch::with_defaults::with_defaults;
 use mcpp::base::event::server_id::DEFAULT_TEAM_LABEL;
 use mcpp::mcp::calls::counts::Service;
 use mcpp::mcp::calls::deployments::WindowRetention;
 
-/// The settings of the rules.
-#[derive(Clone, Debug)]
-pub struct HealthSettings {
-    /// The thresholds.
-    pub limits: Thresholds,
-    /// Those for single servers and tools. A later entry outranks an earlier one.
-    pub tool_thresholds: Vec<ToolThresholds>,
-    /// Names, globs, ids or templates of the deployments that are expected to run.
-    pub targets: Vec<String>,
-    /// The container label that names a deployment's team.
-    pub team_label: String,
-    /// The windows that a view shows, beyond those that the rules need.
-    pub shown: WindowRetention,
-}
-
-impl Default for HealthSettings {
-    fn default() -> Self {
-        let (limits, shown) = (Thresholds::default(), WindowRetention::default());
-        HealthSettings {
-            limits,
-            tool_thresholds: Vec::new(),
-            targets: Vec::new(),
-            team_label: DEFAULT_TEAM_LABEL.to_owned(),
-            shown,
-        }
+with_defaults! {
+    /// The settings of the rules.
+    #[derive(Clone, Debug)]
+    pub struct HealthSettings {
+        /// The thresholds.
+        pub limits: Thresholds,
+        /// Those for single servers and tools. A later entry outranks an earlier one.
+        pub tool_thresholds: Vec<ToolThresholds>,
+        /// Names, globs, ids or templates of the deployments that are expected to run.
+        pub targets: Vec<String>,
+        /// The container label that names a deployment's team.
+        pub team_label: String = DEFAULT_TEAM_LABEL.to_owned(),
+        /// The windows that a view shows, beyond those that the rules need.
+        pub shown: WindowRetention,
     }
 }
 

@@ -5,55 +5,39 @@ use std::time::Duration;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
+use crate::watch::with_defaults::with_defaults;
 use mcpp::base::config::{Interval, Size};
 use mcpp::base::event::{MINUTE, Nanos, nanos};
 use mcpp::containers::liveness::ProbeLimits;
 
-/// The thresholds of all rules.
-#[derive(Clone, Copy, Debug)]
-pub struct Thresholds {
-    /// Percent of the CPU limit.
-    pub cpu: f64,
-    /// Percent of the memory limit.
-    pub memory: f64,
-    /// How long usage must stay above its threshold.
-    pub sustained: Nanos,
-    /// Percent of a deployment's calls that fail.
-    pub tool_errors: f64,
-    /// The window for those calls.
-    pub tool_window: Nanos,
-    /// For crash loops and restarts.
-    pub crash_loop: CrashLoop,
-    /// For probes.
-    pub not_answering: NotAnswering,
-    /// For single tools that fail.
-    pub tool_failing: ToolFailing,
-    /// For single tools that slow down.
-    pub slower: Slower,
-    /// For missing calls.
-    pub silent: Silent,
-    /// For missing signals.
-    pub coverage_lost: CoverageLost,
-    /// For disk space.
-    pub log_disk: LogDisk,
-}
-
-impl Default for Thresholds {
-    fn default() -> Self {
-        Thresholds {
-            cpu: 60.0,
-            memory: 80.0,
-            sustained: MINUTE,
-            tool_errors: 10.0,
-            tool_window: 5 * MINUTE,
-            crash_loop: CrashLoop::default(),
-            not_answering: NotAnswering::default(),
-            tool_failing: ToolFailing::default(),
-            slower: Slower::default(),
-            silent: Silent::default(),
-            coverage_lost: CoverageLost::default(),
-            log_disk: LogDisk::default(),
-        }
+with_defaults! {
+    /// The thresholds of all rules.
+    #[derive(Clone, Copy, Debug)]
+    pub struct Thresholds {
+        /// Percent of the CPU limit.
+        pub cpu: f64 = 60.0,
+        /// Percent of the memory limit.
+        pub memory: f64 = 80.0,
+        /// How long usage must stay above its threshold.
+        pub sustained: Nanos = MINUTE,
+        /// Percent of a deployment's calls that fail.
+        pub tool_errors: f64 = 10.0,
+        /// The window for those calls.
+        pub tool_window: Nanos = 5 * MINUTE,
+        /// For crash loops and restarts.
+        pub crash_loop: CrashLoop,
+        /// For probes.
+        pub not_answering: NotAnswering,
+        /// For single tools that fail.
+        pub tool_failing: ToolFailing,
+        /// For single tools that slow down.
+        pub slower: Slower,
+        /// For missing calls.
+        pub silent: Silent,
+        /// For missing signals.
+        pub coverage_lost: CoverageLost,
+        /// For disk space.
+        pub log_disk: LogDisk,
     }
 }
 
@@ -117,16 +101,12 @@ const fn minutes(count: u64) -> Interval {
 /// Declares the thresholds of default rules, each with its default value.
 macro_rules! thresholds {
     ($($(#[$doc:meta])* $name:ident { $($(#[$attribute:meta])* $field:ident: $type:ty = $default:expr,)* })*) => {$(
-        $(#[$doc])*
-        #[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
-        #[serde(deny_unknown_fields, default)]
-        pub struct $name {
-            $($(#[$attribute])* pub $field: $type,)*
-        }
-
-        impl Default for $name {
-            fn default() -> Self {
-                $name { $($field: $default,)* }
+        with_defaults! {
+            $(#[$doc])*
+            #[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
+            #[serde(deny_unknown_fields, default)]
+            pub struct $name {
+                $($(#[$attribute])* pub $field: $type = $default,)*
             }
         }
     )*};
