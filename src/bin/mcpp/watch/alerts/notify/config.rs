@@ -71,7 +71,7 @@ impl NotifyConfig {
         // `add` reports the server's mistakes.
         let mail_server = files.iter().find_map(|(given, settings)| {
             let Some(EmailEntry::Server(server)) = &given.email else { return None };
-            MailServer::build(server, &child(settings, "email"), &mut Diags::default()).map(Arc::new)
+            MailServer::build(server, &settings.at(&["email"]), &mut Diags::default()).map(Arc::new)
         });
         let has_other_channel = files.iter().any(|(given, _)| {
             given.slack_webhook.is_some()
@@ -108,7 +108,7 @@ impl NotifyConfig {
         self.heartbeat_interval = given.heartbeat_interval.or(self.heartbeat_interval);
         self.add_short_urls(given, settings, diags);
         if let Some(entry) = &given.email {
-            let email = child(settings, "email");
+            let email = settings.at(&["email"]);
             if has_other_channel && self.mail_server.is_none() && !matches!(entry, EmailEntry::Server(_)) {
                 let message = "no mail is sent, because there is no mail server";
                 diags.warning(email.range(), message, "gets no alerts", Some(MAIL_SERVER_HELP.to_owned()));
@@ -117,7 +117,7 @@ impl NotifyConfig {
             }
         }
         for (name, receiver) in &given.receivers {
-            self.add_receiver(name, receiver, &child(settings, "receivers"), diags);
+            self.add_receiver(name, receiver, &settings.at(&["receivers"]), diags);
         }
         self.add_routes(given, settings, diags);
         self.files.push(settings.into());
@@ -243,7 +243,7 @@ impl NotifyConfig {
         receivers: &Settings<'_>,
         diags: &mut Diags,
     ) {
-        let settings = child(receivers, name);
+        let settings = receivers.at(&[name]);
         let mut report = |problem: &str, help: &str| {
             diags.error(
                 receivers.key_at(&[name]),
@@ -268,7 +268,7 @@ impl NotifyConfig {
             return report("cannot have grouping settings", "set them in Alertmanager");
         }
         check_grouping(&given.grouping, &settings, diags);
-        if let Some(channel) = self.channel(given, &child(&settings, kind), diags) {
+        if let Some(channel) = self.channel(given, &settings.at(&[kind]), diags) {
             self.receivers.push(AlertReceiver {
                 name: name.to_owned(),
                 channel: Arc::new(channel),
@@ -340,7 +340,7 @@ impl NotifyConfig {
         names.dedup();
         for (index, route) in given.routes.iter().enumerate() {
             let index = index.to_string();
-            check_route(route, &index, &names, &child(settings, "routes"), diags);
+            check_route(route, &index, &names, &settings.at(&["routes"]), diags);
             if is_unreachable {
                 let help = Some("move it before the route without `match`".to_owned());
                 diags.warning(
@@ -364,11 +364,6 @@ impl NotifyConfig {
             );
         }
     }
-}
-
-/// The settings under a key.
-fn child<'a>(settings: &Settings<'a>, key: &str) -> Settings<'a> {
-    Settings { node: settings.node.get(key).unwrap_or(settings.node), dir: settings.dir }
 }
 
 /// A webhook in the format of the URL's service, or else in `fallback`.
