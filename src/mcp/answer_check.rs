@@ -81,7 +81,8 @@ pub enum Verdict {
 }
 
 /// Why an answer is not checked in full.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 pub enum Unchecked {
     /// It is too long, or nested too deeply.
     Size,
@@ -96,12 +97,7 @@ pub enum Unchecked {
 impl Unchecked {
     /// Its word in a relay's line.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Unchecked::Size => "size",
-            Unchecked::Schema => "schema",
-            Unchecked::Revision => "revision",
-            Unchecked::Client => "client",
-        }
+        self.into()
     }
 }
 

@@ -40,8 +40,9 @@ const LOGS: [&str; 9] = [
 ];
 
 /// An application that starts MCP servers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(rename_all = "kebab-case")]
+#[strum(serialize_all = "kebab-case")]
 pub enum DesktopClient {
     /// Claude Desktop.
     ClaudeDesktop,
@@ -59,12 +60,7 @@ impl DesktopClient {
 
     /// Its name in output.
     pub fn as_str(self) -> &'static str {
-        match self {
-            DesktopClient::ClaudeDesktop => "claude-desktop",
-            DesktopClient::ClaudeCode => "claude-code",
-            DesktopClient::Cursor => "cursor",
-            DesktopClient::VsCode => "vs-code",
-        }
+        self.into()
     }
 
     /// The origin of a server's lines. Each client's copy of the server is one container.

@@ -118,8 +118,11 @@ impl ToolList {
 }
 
 /// How a tool differs between two lists.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, strum::IntoStaticStr,
+)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
 pub enum ChangeKind {
     /// Its fingerprint differs.
     Changed,
@@ -135,11 +138,7 @@ impl ChangeKind {
 
     /// Its word in output.
     pub fn as_str(self) -> &'static str {
-        match self {
-            ChangeKind::Changed => "changed",
-            ChangeKind::Added => "added",
-            ChangeKind::Removed => "removed",
-        }
+        self.into()
     }
 }
 

@@ -64,7 +64,7 @@ impl Dashboard {
                         Some(Effect::Repaint) => screen.clear()?,
                         Some(Effect::Refresh) => self.live.engines.iter().for_each(|engine| engine.watch.refresh()),
                         Some(Effect::Container(request)) => {
-                            let text = format!("waiting for {} to {}", request.name, request.operation.verb());
+                            let text = format!("waiting for {} to {}", request.name, request.operation);
                             self.controls.notice = Some(Notice::info(text));
                             self.requests.spawn(self.live.send(request));
                         }

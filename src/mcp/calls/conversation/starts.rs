@@ -25,8 +25,11 @@ pub const EXITED_ON_DISCOVERY: &str = "the server exited after `server/discover`
 const MAX_DISCOVERY_EXITS: usize = 3;
 
 /// The value of `mcpp.problem`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(
+    Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::EnumString, strum::IntoStaticStr,
+)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
 pub enum ProblemKind {
     /// The program cannot run, or has exited before the end of the handshake.
     Exit,
@@ -45,27 +48,9 @@ pub enum ProblemKind {
 }
 
 impl ProblemKind {
-    const ALL: [ProblemKind; 7] = [
-        Self::Exit,
-        Self::Handshake,
-        Self::Challenge,
-        Self::Credentials,
-        Self::Refused,
-        Self::Unreachable,
-        Self::Stdout,
-    ];
-
     /// Its word in a line.
     pub fn as_str(self) -> &'static str {
-        match self {
-            ProblemKind::Exit => "exit",
-            ProblemKind::Handshake => "handshake",
-            ProblemKind::Challenge => "challenge",
-            ProblemKind::Credentials => "credentials",
-            ProblemKind::Refused => "refused",
-            ProblemKind::Unreachable => "unreachable",
-            ProblemKind::Stdout => "stdout",
-        }
+        self.into()
     }
 }
 
@@ -166,8 +151,7 @@ impl Starts {
             return self.add_discovery_exit(line);
         }
 
-        let word = line.text("mcpp.problem");
-        let Some(kind) = ProblemKind::ALL.into_iter().find(|kind| kind.as_str() == word) else { return };
+        let Ok(kind) = line.text("mcpp.problem").parse::<ProblemKind>() else { return };
         let method = line.text("mcp.method.name");
         let text = match kind {
             ProblemKind::Exit | ProblemKind::Stdout => {

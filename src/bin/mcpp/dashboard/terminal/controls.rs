@@ -407,7 +407,7 @@ impl Controls {
             Ok(request) => request,
             Err(error) => return self.notice = Some(Notice::error(error.to_string())),
         };
-        let question = format!("Really {} {}?", operation.verb(), request.name);
+        let question = format!("Really {operation} {}?", request.name);
         self.prompt = Some(Prompt::Confirm(question, Effect::Container(request)));
     }
 

@@ -30,7 +30,8 @@ mod tools;
 pub(super) use blind::GAP_DURATION;
 
 /// A built-in rule with its thresholds.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub(super) enum DefaultRule {
     CrashLoop(CrashLoop),
     Down(Down),
@@ -109,24 +110,9 @@ impl DefaultRule {
 
     pub fn name(self) -> &'static str {
         match self {
-            Self::CrashLoop(_) => "crash_loop",
-            Self::Down(_) => "down",
-            Self::NotAnswering(_) => "not_answering",
-            Self::ToolFailing(_) => "tool_failing",
-            Self::RequestsRefused => "requests_refused",
-            Self::StartFailing => "start_failing",
-            Self::ToolsChanged => "tools_changed",
-            Self::Slower(_) => "slower",
-            Self::Silent(_) => "silent",
-            Self::LogDisk => "log_disk",
-            Self::CoverageLost(_) => "coverage_lost",
             Self::Blind(_) | Self::ReceiverFailing => "mcpp_blind",
-            Self::OutOfMemory => "out_of_memory",
-            Self::ReplicasMissing => "replicas_missing",
-            Self::CanaryFailing => "canary_failing",
-            Self::HealthCheck | Self::HealthCritical => "health_critical",
-            Self::HealthWarning => "health_warning",
-            Self::RestartsExhausted => "restarts_exhausted",
+            Self::HealthCheck => "health_critical",
+            other => other.into(),
         }
     }
 

@@ -5,7 +5,8 @@ use mcpp::base::event::Nanos;
 use mcpp::mcp::calls::counts::Service;
 
 /// A rule that can find something.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub enum Rule {
     /// The container should serve and does not run.
     Down,
@@ -57,24 +58,11 @@ impl Rule {
     /// The name of the alert that reports it.
     pub fn alert_name(self) -> &'static str {
         match self {
-            Rule::Down | Rule::Restarting | Rule::Stopped => "down",
-            Rule::CrashLoop => "crash_loop",
-            Rule::OutOfMemory => "out_of_memory",
-            Rule::NotAnswering => "not_answering",
+            Rule::Restarting | Rule::Stopped => "down",
             Rule::HealthCheck => "health_critical",
             Rule::Restarted | Rule::Usage | Rule::ToolErrors => "health_warning",
-            Rule::ToolFailing => "tool_failing",
-            Rule::RequestsRefused => "requests_refused",
-            Rule::StartFailing => "start_failing",
-            Rule::ToolsChanged => "tools_changed",
-            Rule::Slower => "slower",
-            Rule::Silent => "silent",
-            Rule::CoverageLost => "coverage_lost",
-            Rule::ReplicasMissing => "replicas_missing",
-            Rule::CanaryFailing => "canary_failing",
-            Rule::LogDisk => "log_disk",
             Rule::Blind => "mcpp_blind",
-            Rule::Alert => "alert",
+            other => other.into(),
         }
     }
 }

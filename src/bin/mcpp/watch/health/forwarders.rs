@@ -25,21 +25,14 @@ const RECOVERY: Nanos = 5 * MINUTE;
 const DISCOVERY_TIME: Nanos = MINUTE;
 
 /// A place where logs are passed on. It outlives the pod that fills it.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, strum::Display)]
 pub enum ForwarderId {
     /// The agent of the node with this name.
+    #[strum(to_string = "the agent on {0}")]
     Agent(String),
     /// The aggregator with this pod name.
+    #[strum(to_string = "the aggregator {0}")]
     Aggregator(String),
-}
-
-impl std::fmt::Display for ForwarderId {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            ForwarderId::Agent(node) => write!(f, "the agent on {node}"),
-            ForwarderId::Aggregator(pod) => write!(f, "the aggregator {pod}"),
-        }
-    }
 }
 
 /// The answer of a forwarder's `/readyz`.

@@ -200,7 +200,7 @@ impl LiveFleet {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ChangeError {
     /// With the server's name and the reason.
-    #[error("cannot {} {}: {}", .0.verb(), .1, .2)]
+    #[error("cannot {0} {1}: {2}")]
     Container(Operation, String, String),
     #[error("no data directory: HOME is not set; name one with --data-dir")]
     NoDataDir,
@@ -209,19 +209,11 @@ pub(crate) enum ChangeError {
 }
 
 /// A change of a container.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
+#[strum(serialize_all = "lowercase")]
 pub(crate) enum Operation {
     Restart,
     Stop,
-}
-
-impl Operation {
-    pub(crate) fn verb(self) -> &'static str {
-        match self {
-            Operation::Restart => "restart",
-            Operation::Stop => "stop",
-        }
-    }
 }
 
 /// An operation and its container.
