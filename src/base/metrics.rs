@@ -73,7 +73,8 @@ pub struct CustomMetric {
 }
 
 /// The Prometheus metric type.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 pub enum MetricType {
     /// Only increases.
     Counter,
@@ -91,11 +92,7 @@ impl MetricType {
 
     /// The type's name in the exposition formats.
     pub fn as_str(self) -> &'static str {
-        match self {
-            MetricType::Counter => "counter",
-            MetricType::Gauge => "gauge",
-            MetricType::Histogram => "histogram",
-        }
+        self.into()
     }
 }
 

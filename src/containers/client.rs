@@ -108,7 +108,7 @@ impl fmt::Display for ApiVersion {
 }
 
 /// The kind of backend.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, strum::Display)]
 pub enum EngineProduct {
     /// Docker or a compatible engine.
     Docker,
@@ -126,16 +126,6 @@ impl EngineProduct {
             EngineProduct::Podman => "podman",
             EngineProduct::Kubernetes => "kubernetes",
         }
-    }
-}
-
-impl fmt::Display for EngineProduct {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            EngineProduct::Docker => "Docker",
-            EngineProduct::Podman => "Podman",
-            EngineProduct::Kubernetes => "Kubernetes",
-        })
     }
 }
 

@@ -190,7 +190,8 @@ impl Details {
 }
 
 /// A container's lifecycle state.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 pub enum ContainerState {
     /// Created but never started.
     Created,
@@ -245,16 +246,8 @@ impl ContainerState {
     /// Docker's name for the state.
     pub fn as_str(&self) -> &str {
         match self {
-            ContainerState::Created => "created",
-            ContainerState::Waiting => "waiting",
-            ContainerState::Running => "running",
-            ContainerState::Paused => "paused",
-            ContainerState::Restarting => "restarting",
-            ContainerState::Removing => "removing",
-            ContainerState::Exited => "exited",
-            ContainerState::Dead => "dead",
             ContainerState::Other(word) => word,
-            ContainerState::Unknown => "unknown",
+            known => known.into(),
         }
     }
 }

@@ -79,15 +79,18 @@ impl ContainerEvent {
 }
 
 /// The type of a container event.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, strum::EnumString)]
+#[strum(serialize_all = "lowercase")]
 pub enum ContainerAction {
     /// Created, but not started yet.
     Create,
     /// Started.
     Start,
     /// Exited; see the `exitCode` attribute.
+    #[strum(serialize = "die", serialize = "died")]
     Die,
     /// One of its processes was OOM-killed.
+    #[strum(serialize = "oom")]
     OutOfMemory,
     /// Stopped on request; follows `die`.
     Stop,
@@ -102,10 +105,13 @@ pub enum ContainerAction {
     /// Renamed.
     Rename,
     /// Health status changed to `healthy`, `unhealthy` or `starting`.
+    #[strum(disabled)]
     Health(String),
     /// Removed, along with its log.
+    #[strum(serialize = "destroy", serialize = "remove", serialize = "removed")]
     Destroy,
     /// Any other action, verbatim.
+    #[strum(default)]
     Other(String),
 }
 
@@ -116,20 +122,7 @@ impl ContainerAction {
             let health = health.trim_start_matches(':').trim();
             return ContainerAction::Health(health.to_owned());
         }
-        match text {
-            "create" => ContainerAction::Create,
-            "start" => ContainerAction::Start,
-            "die" | "died" => ContainerAction::Die,
-            "oom" => ContainerAction::OutOfMemory,
-            "stop" => ContainerAction::Stop,
-            "restart" => ContainerAction::Restart,
-            "kill" => ContainerAction::Kill,
-            "pause" => ContainerAction::Pause,
-            "unpause" => ContainerAction::Unpause,
-            "rename" => ContainerAction::Rename,
-            "destroy" | "remove" | "removed" => ContainerAction::Destroy,
-            other => ContainerAction::Other(other.to_owned()),
-        }
+        ContainerAction::from(text)
     }
 }
 

@@ -267,15 +267,23 @@ pub(crate) struct Comparison<Subject = FieldRef> {
 }
 
 /// How a field is compared.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
 pub(crate) enum CompareOp {
+    #[strum(serialize = "==")]
     Eq,
+    #[strum(serialize = "!=")]
     Ne,
+    #[strum(serialize = "<")]
     Lt,
+    #[strum(serialize = "<=")]
     Le,
+    #[strum(serialize = ">")]
     Gt,
+    #[strum(serialize = ">=")]
     Ge,
     In,
+    #[strum(serialize = "not in")]
     NotIn,
     Contains,
     Matches,
@@ -286,20 +294,7 @@ pub(crate) enum CompareOp {
 impl CompareOp {
     /// The operator as written.
     pub fn as_str(self) -> &'static str {
-        match self {
-            CompareOp::Eq => "==",
-            CompareOp::Ne => "!=",
-            CompareOp::Lt => "<",
-            CompareOp::Le => "<=",
-            CompareOp::Gt => ">",
-            CompareOp::Ge => ">=",
-            CompareOp::In => "in",
-            CompareOp::NotIn => "not in",
-            CompareOp::Contains => "contains",
-            CompareOp::Matches => "matches",
-            CompareOp::StartsWith => "starts_with",
-            CompareOp::EndsWith => "ends_with",
-        }
+        self.into()
     }
 
     /// Whether the operator searches within text.

@@ -206,7 +206,8 @@ pub struct PipelineReader<'a> {
 }
 
 /// The type of an entry, for messages.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, strum::IntoStaticStr)]
+#[strum(serialize_all = "lowercase")]
 enum ComponentType {
     Source,
     Stage,
@@ -215,11 +216,7 @@ enum ComponentType {
 
 impl ComponentType {
     fn name(self) -> &'static str {
-        match self {
-            ComponentType::Source => "source",
-            ComponentType::Stage => "stage",
-            ComponentType::Sink => "sink",
-        }
+        self.into()
     }
 
     fn example(self) -> &'static str {

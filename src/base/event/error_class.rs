@@ -8,8 +8,11 @@ use std::sync::LazyLock;
 use aho_corasick::{AhoCorasick, AhoCorasickKind};
 
 /// How a call failed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Hash, serde::Serialize, serde::Deserialize)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, Debug, Hash, serde::Serialize, serde::Deserialize, strum::IntoStaticStr,
+)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum ErrorClass {
     /// The tool reported an error.
     Tool,
@@ -41,15 +44,7 @@ impl ErrorClass {
 
     /// The value of `tool.error`.
     pub fn as_str(self) -> &'static str {
-        match self {
-            ErrorClass::Tool => "tool",
-            ErrorClass::Protocol => "protocol",
-            ErrorClass::InvalidParams => "invalid_params",
-            ErrorClass::UnknownTool => "unknown_tool",
-            ErrorClass::Timeout => "timeout",
-            ErrorClass::Lost => "lost",
-            ErrorClass::Cancelled => "cancelled",
-        }
+        self.into()
     }
 
     /// Parses a class name.

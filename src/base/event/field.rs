@@ -13,9 +13,20 @@ use std::sync::{LazyLock, RwLock};
 
 /// The type of a field's values.
 #[derive(
-    Clone, Copy, PartialEq, Eq, Debug, Hash, serde::Serialize, serde::Deserialize, schemars::JsonSchema,
+    Clone,
+    Copy,
+    PartialEq,
+    Eq,
+    Debug,
+    Hash,
+    serde::Serialize,
+    serde::Deserialize,
+    schemars::JsonSchema,
+    strum::Display,
+    strum::EnumString,
 )]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
 pub enum FieldType {
     /// Text.
     Text,
@@ -35,22 +46,6 @@ pub enum FieldType {
     Bytes,
     /// Any JSON value: an object, an array, or a value whose type is not known in advance.
     Json,
-}
-
-impl fmt::Display for FieldType {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(match self {
-            FieldType::Text => "text",
-            FieldType::Int => "int",
-            FieldType::Float => "float",
-            FieldType::Bool => "bool",
-            FieldType::Level => "level",
-            FieldType::Time => "time",
-            FieldType::Duration => "duration",
-            FieldType::Bytes => "bytes",
-            FieldType::Json => "json",
-        })
-    }
 }
 
 /// A field's number and lookup rule. Numbers of fields that are not [`KNOWN`] are valid only within one process.

@@ -72,8 +72,9 @@ pub struct Member {
 }
 
 /// Which new sessions a replica gets.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, strum::IntoStaticStr)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "lowercase")]
 pub enum Role {
     /// An equal part of those that the canary leaves.
     Live,
@@ -144,12 +145,7 @@ pub enum ScaleTrigger {
 impl Role {
     /// The name used in output.
     pub fn as_str(self) -> &'static str {
-        match self {
-            Role::Live => "live",
-            Role::Canary => "canary",
-            Role::Idle => "idle",
-            Role::Draining { .. } => "draining",
-        }
+        self.into()
     }
 }
 

@@ -125,8 +125,11 @@ pub struct KafkaSettings {
 }
 
 /// How the partition of a record is computed from its key. Records without a key are spread over all partitions.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, Deserialize, JsonSchema, strum::Display,
+)]
 #[serde(rename_all = "snake_case")]
+#[strum(serialize_all = "snake_case")]
 pub enum Partitioner {
     /// CRC-32 of the key, the default of librdkafka, and so of Vector, Fluent Bit and Confluent's clients for Go, Python and .NET.
     #[default]
@@ -136,8 +139,11 @@ pub enum Partitioner {
 }
 
 /// Compression codec.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, Deserialize, JsonSchema)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, Deserialize, JsonSchema, strum::Display,
+)]
 #[serde(rename_all = "lowercase")]
+#[strum(serialize_all = "lowercase")]
 pub enum KafkaCompression {
     /// No compression.
     None,
@@ -246,23 +252,12 @@ fn configure(settings: &KafkaSettings, given: &Settings<'_>, diags: &mut Diags) 
     } else {
         settings.compression
     };
-    let compression = match codec {
-        KafkaCompression::None => "none",
-        KafkaCompression::Gzip => "gzip",
-        KafkaCompression::Snappy => "snappy",
-        KafkaCompression::Lz4 => "lz4",
-        KafkaCompression::Zstd => "zstd",
-    };
-    config.set("compression.type", compression);
+    config.set("compression.type", codec.to_string());
     if codec == KafkaCompression::Zstd {
         // As for HTTP, because mcpp shares the CPU with the monitored servers.
         config.set("compression.level", "1");
     }
-    let partitioner = match settings.partitioner {
-        Partitioner::ConsistentRandom => "consistent_random",
-        Partitioner::Murmur2Random => "murmur2_random",
-    };
-    config.set("partitioner", partitioner);
+    config.set("partitioner", settings.partitioner.to_string());
     config.set("enable.idempotence", "true").set("acks", "all");
     config.set("message.max.bytes", settings.largest.0.to_string());
     config.set("queue.buffering.max.kbytes", (QUEUE_BYTES >> 10).to_string());

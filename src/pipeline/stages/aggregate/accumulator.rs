@@ -24,7 +24,7 @@ const COUNT_OVERHEAD: usize = 96;
 
 /// The kind of accumulator that a function needs.
 #[expect(missing_docs, reason = "each is named after its accumulator")]
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, strum::VariantArray)]
 pub enum AccumulatorKind {
     Count,
     Sum,
@@ -353,18 +353,7 @@ fn prune(counts: &mut HashMap<String, u64>) {
 mod tests {
     use super::*;
     use proptest::prelude::*;
-
-    const ALL: [AccumulatorKind; 9] = [
-        AccumulatorKind::Count,
-        AccumulatorKind::Sum,
-        AccumulatorKind::Least,
-        AccumulatorKind::Greatest,
-        AccumulatorKind::First,
-        AccumulatorKind::Last,
-        AccumulatorKind::Different,
-        AccumulatorKind::Often,
-        AccumulatorKind::Percentiles,
-    ];
+    use strum::VariantArray;
 
     fn accumulate(kind: AccumulatorKind, values: &[(i64, OwnedValue)], from: usize) -> Accumulator {
         let mut cell = kind.empty();
@@ -390,7 +379,7 @@ mod tests {
             values in proptest::collection::vec(value(), 0..60), cut in 0usize..60
         ) {
             let cut = cut.min(values.len());
-            for keep in ALL {
+            for &keep in AccumulatorKind::VARIANTS {
                 let all = accumulate(keep, &values, 0);
                 let (first, mut second) = (accumulate(keep, &values[..cut], 0), accumulate(keep, &values[cut..], cut));
                 second.merge(first);

@@ -143,17 +143,7 @@ fn parse_type_or_unit(name: &str) -> Option<GroupReader> {
 }
 
 fn parse_type(name: &str) -> Option<FieldType> {
-    Some(match name {
-        "text" => FieldType::Text,
-        "int" => FieldType::Int,
-        "float" => FieldType::Float,
-        "bool" => FieldType::Bool,
-        "duration" => FieldType::Duration,
-        "bytes" => FieldType::Bytes,
-        "time" => FieldType::Time,
-        "level" => FieldType::Level,
-        _ => return None,
-    })
+    name.parse::<FieldType>().ok().filter(|ty| *ty != FieldType::Json)
 }
 
 fn target(name: &str, ty: GroupReader) -> GroupTarget {
