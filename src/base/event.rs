@@ -33,7 +33,7 @@ pub mod value;
 
 pub use crate::base::lexer::{escape, level};
 pub use batch::{Batch, EventKey, RecordField, Row};
-pub use batch_counts::{BatchCounts, DropReason};
+pub use batch_counts::BatchCounts;
 pub use demand::FieldDemand;
 pub use error_class::ErrorClass;
 pub use field::{Field, FieldType};

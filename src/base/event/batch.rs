@@ -10,7 +10,7 @@ mod inner_lines;
 
 use std::sync::Arc;
 
-use super::batch_counts::{BatchCounts, DropReason};
+use super::batch_counts::BatchCounts;
 use super::field::{Field, KNOWN, LABEL_PREFIX, RECORD_PREFIX};
 use super::file_lead::FileLead;
 use super::file_offset::FileOffset;
@@ -344,12 +344,12 @@ impl Batch {
         (0..self.rows.len()).filter(|&row| self.rows[row].alive())
     }
 
-    /// Drops a row and counts the reason.
-    pub fn drop_row(&mut self, row: usize, reason: DropReason) {
+    /// Drops a row and counts it.
+    pub fn drop_row(&mut self, row: usize) {
         let row = &mut self.rows[row];
         if row.alive() {
             row.flags.set(RowFlags::DEAD);
-            self.counts.dropped[reason as usize] += 1;
+            self.counts.dropped += 1;
         }
     }
 

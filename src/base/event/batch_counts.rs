@@ -1,27 +1,8 @@
 //! Per-batch event counts.
 //!
-//! Every intentionally dropped event is counted under a [`DropReason`]. Stages count; the lane sums.
+//! Every intentionally dropped event is counted. Stages count; the lane sums.
 
 use crate::base::telemetry::TimeExtent;
-
-/// Why an event was intentionally dropped.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
-pub enum DropReason {
-    /// Did not match a filter.
-    Filtered,
-    /// Not in the sample.
-    Sampled,
-    /// Over the rate limit for its key.
-    Throttled,
-    /// Duplicate of an earlier event.
-    Duplicate,
-}
-
-impl DropReason {
-    /// Every reason.
-    pub const ALL: [DropReason; 4] =
-        [DropReason::Filtered, DropReason::Sampled, DropReason::Throttled, DropReason::Duplicate];
-}
 
 /// Event counts by outcome. Stages update them, and the lane sums them once per batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -42,8 +23,8 @@ pub struct BatchCounts {
     pub inner_lines: u64,
     /// Those of them that were joined.
     pub inner_joined: u64,
-    /// Dropped events, by [`DropReason`].
-    pub dropped: [u64; DropReason::ALL.len()],
+    /// Events dropped intentionally.
+    pub dropped: u64,
     /// Lines that match no log format; kept as text.
     pub unparsed: u64,
     /// Records in which `parse` has found a level.
@@ -85,9 +66,7 @@ impl BatchCounts {
         self.blank += other.blank;
         self.inner_lines += other.inner_lines;
         self.inner_joined += other.inner_joined;
-        for (mine, theirs) in self.dropped.iter_mut().zip(other.dropped) {
-            *mine += theirs;
-        }
+        self.dropped += other.dropped;
         self.unparsed += other.unparsed;
         self.with_level += other.with_level;
         self.prefiltered += other.prefiltered;

@@ -17,8 +17,8 @@ use rustc_hash::FxHashMap;
 use crate::base::event::reducer::AnyAggregate;
 use crate::base::event::stage_state::FlushReason;
 use crate::base::event::{
-    Batch, BatchCounts, Buffer, DropReason, DynStageState, Event, EventKey, Identity, Lease, NO_TIME, Nanos,
-    PartitionId, RowFlags, Text,
+    Batch, BatchCounts, Buffer, DynStageState, Event, EventKey, Identity, Lease, NO_TIME, Nanos, PartitionId,
+    RowFlags, Text,
 };
 use crate::base::telemetry::failpoint;
 use crate::pipeline::checkpoint::{AckNotifier, AckTracker, FlushRecord};
@@ -421,7 +421,7 @@ impl Lane {
                     let event = Event { batch, index };
                     match remote.accepts(&event) {
                         true => remote.encode(event, chunk),
-                        false => out.counts.dropped[DropReason::Filtered as usize] += 1,
+                        false => out.counts.dropped += 1,
                     }
                 }
                 chunk.shared.end();
@@ -495,7 +495,7 @@ impl Lane {
             counters.read.add(counts.read);
             counters.made.add(counts.emitted + branch_counts.emitted);
             counters.joined.add(counts.joined + branch_counts.joined);
-            counters.dropped.add(counts.dropped.iter().chain(&branch_counts.dropped).sum());
+            counters.dropped.add(counts.dropped + branch_counts.dropped);
             counters.replayed.add(std::mem::take(&mut out.replayed) + counts.replayed);
             let pending = state.stages.pending_keys(at);
             let buffered = partition_state::count_buffered(&pending);

@@ -6,7 +6,7 @@
 
 use crate::base::config::units::Interval;
 use crate::base::config::{Diags, Settings};
-use crate::base::event::{DropReason, Field, nanos};
+use crate::base::event::{Field, nanos};
 use crate::pipeline::expr::field_refs::FieldNames;
 use crate::pipeline::stages::fields::keyed_state::Retention;
 use crate::pipeline::stages::key_limit::{KeyLimit, default_keys, default_records};
@@ -57,7 +57,7 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
         fields: config.by.as_slice().iter().map(|name| Field::named(name)).collect(),
         names: config.by,
         limit: 1,
-        reason: DropReason::Duplicate,
+        is_dedupe: true,
         retention: Retention { time: nanos(config.within.0).max(1), records: config.records.max(1) },
         max_keys: config.max_keys.max(1),
         steps: Steps::default(),
@@ -95,7 +95,7 @@ mod tests {
             let mut batch = at(lines, 1);
             apply(&stage, &mut batch);
             assert_eq!(alive(&batch), expected, "{lines:?}");
-            assert_eq!(batch.counts.dropped[3] as usize, lines.len() - expected.len());
+            assert_eq!(batch.counts.dropped as usize, lines.len() - expected.len());
         }
     }
 

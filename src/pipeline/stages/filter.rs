@@ -18,9 +18,7 @@ use super::{Map, Stage, StageKind};
 use crate::base::config::diagnostic::regex_error;
 use crate::base::config::document::NodeValue;
 use crate::base::config::{Diags, Settings};
-use crate::base::event::{
-    Batch, Cell, DropReason, Field, FieldDemand, Level, RowFlags, Schema, Value, escape,
-};
+use crate::base::event::{Batch, Cell, Field, FieldDemand, Level, RowFlags, Schema, Value, escape};
 use crate::base::lexer::literals;
 use crate::base::lexer::short_text::is_short_and_plain;
 use crate::pipeline::expr::{EvalScratch, Expr, Upstream, report};
@@ -400,7 +398,7 @@ impl Map for Filter {
         let mut scratch = FilterScratch::default();
         for row in 0..batch.rows.len() {
             if batch.rows[row].alive() && !self.keeps(batch, row, &mut scratch) {
-                batch.drop_row(row, DropReason::Filtered);
+                batch.drop_row(row);
             }
         }
     }
@@ -458,7 +456,7 @@ mod tests {
         let class = batch.text.push(b"error");
         batch.set(5, Field::TOOL_ERROR, Cell::Text(class));
         filter.apply(&mut batch);
-        assert_eq!(batch.alive().count() as u64 + batch.counts.dropped[0], 6);
+        assert_eq!(batch.alive().count() as u64 + batch.counts.dropped, 6);
         batch.alive().collect()
     }
 

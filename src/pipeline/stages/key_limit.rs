@@ -2,7 +2,7 @@
 
 use super::fields::keyed_state::{EventInstant, KeyHasher, KeyedState, Retention};
 use crate::base::config::{Diags, Settings};
-use crate::base::event::{Batch, DropReason, Field, Nanos, Schema};
+use crate::base::event::{Batch, Field, Nanos, Schema};
 use crate::pipeline::expr::field_refs::{self, FieldNames};
 use crate::pipeline::stages::Scan;
 use crate::pipeline::stages::watch::{StepList, Steps};
@@ -27,8 +27,8 @@ pub struct KeyLimit {
     pub fields: Vec<Field>,
     /// Events that pass per key and interval.
     pub limit: u64,
-    /// Why the others are dropped.
-    pub reason: DropReason,
+    /// The others are dropped as duplicates.
+    pub is_dedupe: bool,
     /// The interval.
     pub retention: Retention,
     /// Maximum number of keys per partition.
@@ -42,8 +42,7 @@ impl Scan for KeyLimit {
 
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
         field_refs::check_fields(&self.names, &[self.setting], input, settings, diags);
-        if input.unnested && self.reason == DropReason::Duplicate && settings.node.get(self.setting).is_none()
-        {
+        if input.unnested && self.is_dedupe && settings.node.get(self.setting).is_none() {
             let help = Some("name the element in `by`".to_owned());
             diags.warning(
                 settings.range(),
@@ -73,7 +72,7 @@ impl Scan for KeyLimit {
             let entry = state.touch(key, now, is_live, self.max_keys, &mut evicted);
             entry.count += 1;
             if entry.count > self.limit {
-                batch.drop_row(row, self.reason);
+                batch.drop_row(row);
             }
         }
         batch.counts.evicted += evicted;

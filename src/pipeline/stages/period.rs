@@ -14,8 +14,7 @@ use serde_json::{Value, json};
 
 use crate::base::config::{Diags, Settings, units};
 use crate::base::event::{
-    Batch, DropReason, EventKey, Field, FlushReason, NO_TIME, Nanos, Presence, Row, RowFlags, Schema,
-    StageState,
+    Batch, EventKey, Field, FlushReason, NO_TIME, Nanos, Presence, Row, RowFlags, Schema, StageState,
 };
 
 use super::filter::owned_event::{BufferedEvents, OwnedEvent, prepend, remove_rows, restore_buffered};
@@ -132,9 +131,9 @@ impl Scan for Period {
         for row in 0..batch.rows.len() {
             let time = time_of(&batch.rows[row]);
             if state.last.is_none() && time.is_some_and(|time| !self.contains(time)) {
-                batch.counts.dropped[DropReason::Filtered as usize] += state.buffered.len() as u64;
+                batch.counts.dropped += state.buffered.len() as u64;
                 state.buffered.clear();
-                pending.drain(..).for_each(|row| batch.drop_row(row, DropReason::Filtered));
+                pending.drain(..).for_each(|row| batch.drop_row(row));
             }
             match time {
                 Some(time) if self.contains(time) => batch.counts.in_period += 1,
@@ -143,7 +142,7 @@ impl Scan for Period {
             }
             state.last = time.or(state.last);
             match state.last {
-                Some(time) if !self.contains(time) => batch.drop_row(row, DropReason::Filtered),
+                Some(time) if !self.contains(time) => batch.drop_row(row),
                 None if !state.timeless && batch.rows[row].alive() => {
                     pending.push_back(row);
                     state.timeless = state.buffered.len() + pending.len() > MAX_BUFFERED;
@@ -221,7 +220,7 @@ mod tests {
             scan.apply(&mut *state, &mut batch, 0);
             assert!(batch.rows.windows(2).all(|pair| pair[0].key < pair[1].key));
             shown.extend(alive(&batch));
-            dropped += batch.counts.dropped[0];
+            dropped += batch.counts.dropped;
             state = scan.restore(&state.save()).unwrap();
         }
         let mut batch = testing::batch::<&str>(&[]);

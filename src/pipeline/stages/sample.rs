@@ -7,7 +7,7 @@
 use xxhash_rust::xxh3::xxh3_64;
 
 use crate::base::config::{Diags, Settings};
-use crate::base::event::{Batch, DropReason, EventId, Field, Level, Schema, Value};
+use crate::base::event::{Batch, EventId, Field, Level, Schema, Value};
 use crate::pipeline::expr::field_refs;
 use crate::pipeline::stages::fields::keyed_state;
 use crate::pipeline::stages::watch::{StepList, Steps};
@@ -90,7 +90,7 @@ impl Map for Sample {
                 scratch.extend_from_slice(&EventId::from_row(batch, &batch.rows[row]).0.to_le_bytes());
             }
             if !passes(xxh3_64(&scratch), self.rate) {
-                batch.drop_row(row, DropReason::Sampled);
+                batch.drop_row(row);
             }
         }
     }

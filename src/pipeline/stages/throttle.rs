@@ -6,7 +6,7 @@
 
 use crate::base::config::units::Interval;
 use crate::base::config::{Diags, Settings};
-use crate::base::event::{DropReason, Field, nanos};
+use crate::base::event::{Field, nanos};
 use crate::pipeline::expr::field_refs::FieldNames;
 use crate::pipeline::stages::fields::keyed_state::Retention;
 use crate::pipeline::stages::key_limit::{KeyLimit, default_keys, default_records};
@@ -54,7 +54,7 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
         fields: names.as_slice().iter().map(|name| Field::named(name)).collect(),
         names,
         limit: config.limit.max(1),
-        reason: DropReason::Throttled,
+        is_dedupe: false,
         retention: Retention { time: nanos(config.per.0).max(1), records: config.records.max(1) },
         max_keys: config.max_keys.max(1),
         steps: Steps::default(),
@@ -87,7 +87,7 @@ mod tests {
                 let (t, k) = chunk[row];
                 passed.push(format!("{t}{k}"));
             }
-            dropped += batch.counts.dropped[crate::base::event::DropReason::Throttled as usize];
+            dropped += batch.counts.dropped;
         }
         (passed, dropped)
     }

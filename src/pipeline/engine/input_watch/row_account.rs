@@ -20,7 +20,7 @@ impl RowTotals {
 
     pub(super) fn to_account(&self) -> RowAccount {
         let counts = &self.counts;
-        let events = self.alive + counts.dropped.iter().sum::<u64>();
+        let events = self.alive + counts.dropped;
         RowAccount {
             rows: counts.read.saturating_sub(counts.inner_lines),
             split: counts.inner_lines - counts.inner_joined,

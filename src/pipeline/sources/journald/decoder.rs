@@ -13,8 +13,8 @@ use super::cursor;
 use super::entries::{self, Entry};
 use crate::base::event::envelope::SENDER_LABEL;
 use crate::base::event::{
-    Batch, DropReason, EventKey, FlushReason, Level, Nanos, Origin, OutputStream, Row, RowFlags,
-    SharedOrigin, Span, StageState,
+    Batch, EventKey, FlushReason, Level, Nanos, Origin, OutputStream, Row, RowFlags, SharedOrigin, Span,
+    StageState,
 };
 use crate::base::self_container;
 use crate::pipeline::sources::container_files::container_origin;
@@ -153,7 +153,7 @@ impl Decoder for JournalDecoder {
             let row = batch.rows.len();
             if !self.selects(&entry) {
                 batch.rows.push(part.to_row());
-                batch.drop_row(row, DropReason::Filtered);
+                batch.drop_row(row);
                 continue;
             }
 

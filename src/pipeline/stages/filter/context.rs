@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::owned_event::{self, BufferedEvents, OwnedEvent};
 use super::{Filter, FilterScratch};
 use crate::base::config::{Diags, Settings};
-use crate::base::event::{Batch, DropReason, EventKey, FlushReason, Nanos, Schema, StageState};
+use crate::base::event::{Batch, EventKey, FlushReason, Nanos, Schema, StageState};
 use crate::pipeline::skipping::PushdownHint;
 use crate::pipeline::stages::watch::StepList;
 use crate::pipeline::stages::{Map, Scan};
@@ -103,7 +103,7 @@ impl Scan for ContextFilter {
 
     fn flush(&self, state: &mut ContextState, batch: &mut Batch, _now: Nanos, reason: FlushReason) {
         if matches!(reason, FlushReason::EndOfInput | FlushReason::EndOfText) {
-            batch.counts.dropped[DropReason::Filtered as usize] += state.buffered.len() as u64;
+            batch.counts.dropped += state.buffered.len() as u64;
             state.buffered.clear();
         }
     }
@@ -121,9 +121,9 @@ impl ContextFilter {
         batch: &mut Batch,
     ) {
         if state.buffered.pop_front().is_some() {
-            batch.counts.dropped[DropReason::Filtered as usize] += 1;
+            batch.counts.dropped += 1;
         } else if let Some(row) = pending.pop_front() {
-            batch.drop_row(row, DropReason::Filtered);
+            batch.drop_row(row);
         }
     }
 
@@ -143,7 +143,7 @@ impl ContextFilter {
             && let Some(oldest) = state.buffered.pop_front()
         {
             bytes -= oldest.size();
-            batch.counts.dropped[DropReason::Filtered as usize] += 1;
+            batch.counts.dropped += 1;
             batch.counts.evicted += 1;
         }
     }
@@ -181,14 +181,14 @@ mod tests {
             at = cut;
             scan.apply(&mut *state, &mut batch, 0);
             show(&batch, &mut shown);
-            dropped += batch.counts.dropped[0];
+            dropped += batch.counts.dropped;
             state = scan.restore(&state.save()).unwrap();
         }
         let mut batch = testing::batch::<&str>(&[]);
         scan.flush(&mut *state, &mut batch, 0, FlushReason::EndOfInput);
         show(&batch, &mut shown);
         assert_eq!(state.pending_keys(), []);
-        (shown, dropped + batch.counts.dropped[0])
+        (shown, dropped + batch.counts.dropped)
     }
 
     fn show(batch: &Batch, shown: &mut Vec<String>) {
@@ -243,6 +243,6 @@ mod tests {
         let mut batch = testing::batch(&lines);
         scan.apply(&mut *state, &mut batch, 0);
         assert!(state.pending_keys().len() <= 10);
-        assert_eq!(batch.counts.dropped[0] as usize + state.pending_keys().len(), lines.len());
+        assert_eq!(batch.counts.dropped as usize + state.pending_keys().len(), lines.len());
     }
 }

@@ -31,8 +31,8 @@ use super::state::{MAX_SLOTS, OpenRecordState, ParseState, StreamState};
 use super::{Parse, interleaved};
 use crate::base::event::NO_TIME;
 use crate::base::event::{
-    Batch, Cell, Column, DropReason, Field, FileLead, FlushReason, Identity, Level, Levels, Nanos,
-    OutputStream, Row, RowFlags, SharedOrigin, Span, Text, escape,
+    Batch, Cell, Column, Field, FileLead, FlushReason, Identity, Level, Levels, Nanos, OutputStream, Row,
+    RowFlags, SharedOrigin, Span, Text, escape,
 };
 use crate::base::lexer::ansi::{self, ESC};
 use crate::pipeline::grammar::formats;
@@ -727,7 +727,7 @@ impl<'a> MultilineBatch<'a> {
         if self.prefiltered && !self.remap_rows {
             return self.skip_row(&row);
         }
-        self.batch.counts.dropped[DropReason::Filtered as usize] += 1;
+        self.batch.counts.dropped += 1;
         self.batch.counts.prefiltered += 1;
         row.flags.set(RowFlags::DEAD);
         self.push_row(from, row);
@@ -736,7 +736,7 @@ impl<'a> MultilineBatch<'a> {
     /// Drops an event without keeping its row. Downstream stages see only the latest time of all such rows.
     #[inline]
     fn skip_row(&mut self, row: &Row) {
-        self.batch.counts.dropped[DropReason::Filtered as usize] += 1;
+        self.batch.counts.dropped += 1;
         let skipped = &mut self.skipped;
         if skipped.records == 0 || row.timestamp >= skipped.timestamp {
             (skipped.timestamp, skipped.engine_time, skipped.key) = (row.timestamp, row.engine_time, row.key);

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use super::*;
 use crate::base::event::{
-    BatchCounts, Buffer, DropReason, EventKey, Identity, Level, NO_TIME, Origin, OutputStream, PartitionId,
-    Row, RowFlags, SECOND, SharedOrigin, Span, StageState, Text, Value, escape,
+    BatchCounts, Buffer, EventKey, Identity, Level, NO_TIME, Origin, OutputStream, PartitionId, Row,
+    RowFlags, SECOND, SharedOrigin, Span, StageState, Text, Value, escape,
 };
 
 /// An input line: engine time, stream, text.
@@ -963,7 +963,7 @@ fn warnings(parse: &Parse, text: &str, escaped: bool) -> (Vec<Event>, serde_json
         parse.apply(&mut memory, &mut batch, 0);
         for at in 0..batch.rows.len() {
             if batch.rows[at].level < Some(Level::Warn) {
-                batch.drop_row(at, DropReason::Filtered);
+                batch.drop_row(at);
             }
         }
         tally.add(&batch.counts);
@@ -988,7 +988,7 @@ fn level_pushdown_preserves_state_and_counts() {
                 (warnings(&Parse::default(), &text, escaped), warnings(&guarded, &text, escaped));
             found.2.prefiltered = expected.2.prefiltered;
             assert_eq!(found, expected, "{file}");
-            dropped += found.2.dropped[0];
+            dropped += found.2.dropped;
         }
     }
     assert!(dropped > 1000);

@@ -22,7 +22,7 @@ use crate::analyze::report::Timestamp;
 use crate::watch::fleet::snapshot::live::LiveFleet;
 use crate::watch::fleet::snapshot::scope::{EngineScope, FleetScope};
 use mcpp::base::config::{Diags, Settings};
-use mcpp::base::event::{Batch, DropReason, EventId, Nanos, RowFlags, Schema};
+use mcpp::base::event::{Batch, EventId, Nanos, RowFlags, Schema};
 use mcpp::base::lexer::export_line::parse_id;
 use mcpp::base::masking::mask_text;
 use mcpp::base::telemetry::error_chain;
@@ -344,7 +344,7 @@ impl Map for SelectLines {
             Vec::from_iter(batch.alive().filter(|index| !matches(*index)))
         };
         let remove = |batch: &mut Batch, rows: Vec<usize>| {
-            rows.into_iter().for_each(|index| batch.drop_row(index, DropReason::Filtered));
+            rows.into_iter().for_each(|index| batch.drop_row(index));
         };
         if let Source::Containers(_) = self.source {
             let rows = others(batch, &mut self.filter.matcher(batch));
