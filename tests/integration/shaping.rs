@@ -261,21 +261,15 @@ fn nested_keys_match_whether_or_not_they_are_escaped() {
 }
 
 #[test]
-fn a_start_pattern_matches_container_text_with_or_without_escapes() {
+fn a_start_pattern_matches_container_text_without_its_escapes() {
     let line =
         |text| format!("{{\"log\":\"{text}\\n\",\"stream\":\"stdout\",\"time\":\"2020-01-02T03:04:05Z\"}}\n");
-    for start in [r#"^\d "a"#, r#"^\d \\"a"#] {
-        let dir = test_dir();
-        write_file(dir.path(), "in.log", [r#"1 \"a"#, r#"2 \"b"#, r#"3 \"a"#].map(line).concat());
-        let stages = format!("[ parse: {{ format: text, multiline: {{ start: '{start}' }} }} ]");
-        let pipeline =
-            format!("{SOURCE}\nstages: {stages}\nsinks: {{ out: {{ console: {{ format: json }} }} }}");
-        assert_eq!(
-            run(dir.path(), &pipeline).args(["--once"]).output().messages(),
-            ["1 \"a\n2 \"b", "3 \"a"],
-            "{start}"
-        );
-    }
+    let start = r#"^\d "a"#;
+    let dir = test_dir();
+    write_file(dir.path(), "in.log", [r#"1 \"a"#, r#"2 \"b"#, r#"3 \"a"#].map(line).concat());
+    let stages = format!("[ parse: {{ format: text, multiline: {{ start: '{start}' }} }} ]");
+    let pipeline = format!("{SOURCE}\nstages: {stages}\nsinks: {{ out: {{ console: {{ format: json }} }} }}");
+    assert_eq!(run(dir.path(), &pipeline).args(["--once"]).output().messages(), ["1 \"a\n2 \"b", "3 \"a"]);
 }
 
 #[test]

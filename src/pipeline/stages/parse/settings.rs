@@ -198,12 +198,6 @@ impl Multiline {
         }
     }
 
-    /// Whether a `start` pattern may be written for the escaped text in Docker's files, as `^\{\\"time` is. Existing
-    /// pipelines rely on such patterns, so they are tried on that text too.
-    pub(super) fn may_spell_escapes(&self) -> bool {
-        matches!(self, Multiline::Start(pattern) if pattern.contains(r"\\"))
-    }
-
     /// Whether a custom rule ends the record after a line, which is its `number`th.
     pub(super) fn ends(&self, pattern: &Regex, line: &[u8], number: u32) -> bool {
         match self {

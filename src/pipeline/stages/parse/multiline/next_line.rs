@@ -4,7 +4,7 @@ use super::super::Parse;
 use super::super::record::analyse_first_line;
 use super::join_decision::JoinDecision;
 use super::open_record::OpenRecord;
-use super::plain_view::{multiline_view, plain_view};
+use super::plain_view::plain_view;
 use crate::base::event::{Nanos, Row, SECOND, Text};
 use crate::pipeline::grammar::formats::ParsedLine;
 
@@ -56,12 +56,7 @@ impl NextLine<'_> {
         }
 
         if let Some(pattern) = &parse.line_pattern {
-            let matches_escaped = || {
-                self.row.raw.is_escaped()
-                    && parse.multiline.may_spell_escapes()
-                    && pattern.is_match(&multiline_view(self.stored(), true, self.has_ansi, &mut Vec::new()))
-            };
-            return self.flushes(parse) || parse.multiline.joins(pattern, self.view) && !matches_escaped();
+            return self.flushes(parse) || parse.multiline.joins(pattern, self.view);
         }
 
         let state = open.state.as_mut().expect("an open record has a state");
