@@ -167,6 +167,22 @@ fn half_copied_gz_is_read_to_its_last_complete_line_and_resumed() {
 }
 
 #[test]
+fn a_gz_that_never_stops_growing_is_read() {
+    let run = Run::new("a.log.gz");
+    append(&run.input, gzip(&text(0..1)));
+    let process = run.command().start();
+    run.wait_for(1);
+    let mut count = 1;
+    wait_until("a line that was appended", || {
+        append(&run.input, gzip(&text(count..count + 1)));
+        count += 1;
+        run.numbers().len() > 1
+    });
+    run.wait_for(count);
+    process.stop().assert_code(0).assert_no_warnings();
+}
+
+#[test]
 fn a_log_in_utf_16_is_followed() {
     for (big, mark) in [(false, true), (true, true), (false, false), (true, false)] {
         let encoding = match (mark, big) {

@@ -39,7 +39,8 @@ pub const KIND: SourceKind = SourceKind {
 ///
 /// Rotated files (`a.log.1`, `a.log.2.gz`, `a.log-20250127`) are read before their current file. Files rotated before
 /// the first start are read only if a glob matches them (`a.log*`); later rotations are always read. If a compressed
-/// file or a JSON array grows, its new lines are read once it has been unchanged for two seconds.
+/// file or a JSON array grows, its new lines are read once it has been unchanged for two seconds, or else after two seconds and one
+/// more for each MiB of its size.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct FileSettings {

@@ -1,8 +1,8 @@
 //! An encoded file (compressed, UTF-16 or a JSON array), and what happens if it changes after it was read.
 //!
 //! * Lines that are appended in UTF-16 are decoded at once.
-//! * After any other change, the file is decoded again once it has stopped changing. Reading continues at the same
-//!   offset if the text before it is the same. Otherwise, the file was rewritten.
+//! * After any other change, the file is decoded again once it has stopped changing, or has waited too long for that. Reading
+//!   continues at the same offset if the text before it is the same. Otherwise, the file was rewritten.
 //! * A file that is damaged, or stays cut, is reported and counted once.
 
 use std::fs::File;
@@ -22,6 +22,9 @@ const SMALL_FILE: u64 = 4096;
 
 /// How long a file must be unchanged to have stopped growing.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
+
+/// A file that keeps growing waits one more second for each this many stored bytes. Decoding it again takes a fraction of that.
+const BYTES_PER_WAITED_SECOND: u64 = 1 << 20;
 
 /// How long a followed file must stay cut before it is reported. A copy may stall.
 const CUT_REPORT_DELAY: Duration = Duration::from_secs(60);
@@ -59,7 +62,9 @@ fn bytes_before(file: &File, end: u64) -> io::Result<Vec<u8>> {
 enum TextState {
     Current,
     /// The file has changed, and is decoded again once it has settled.
-    Outdated,
+    Outdated {
+        since: Instant,
+    },
     /// The file no longer has the text that was read.
     Rewritten,
 }
@@ -97,7 +102,7 @@ impl EncodedFile {
     /// Whether the file seems to be being written, so that more text will follow.
     pub(super) fn is_unsettled(&self) -> bool {
         match self.state {
-            TextState::Outdated => true,
+            TextState::Outdated { .. } => true,
             TextState::Rewritten => false,
             TextState::Current if !self.window.has_ended || self.window.can_continue() => false,
             TextState::Current => {
@@ -121,23 +126,27 @@ impl EncodedFile {
 
         let file = &self.window.source.file;
         let version = Version::read(file)?;
-        // A live log in UTF-16 may never settle, so the wait after its truncation is not prolonged.
-        let is_waiting_log = self.window.can_continue() && self.state == TextState::Outdated;
-        if version != self.version && !is_waiting_log {
-            if self.window.can_continue() && self.version.is_start_of(file)? {
-                self.window.has_ended = false;
-            } else {
-                self.state = TextState::Outdated;
+        if version != self.version {
+            if self.state == TextState::Current {
+                if self.window.can_continue() && self.version.is_start_of(file)? {
+                    self.window.has_ended = false;
+                } else {
+                    self.state = TextState::Outdated { since: Instant::now() };
+                }
             }
             self.version = version;
             self.seen_at = Instant::now();
-        } else if self.state == TextState::Outdated {
-            if self.seen_at.elapsed() >= SETTLE_TIME {
-                self.version = version;
-                self.state = self.decode_again()?;
-            }
-        } else if !self.window.is_cut() || self.seen_at.elapsed() >= CUT_REPORT_DELAY {
+        } else if self.state == TextState::Current
+            && (!self.window.is_cut() || self.seen_at.elapsed() >= CUT_REPORT_DELAY)
+        {
             self.report_damage();
+        }
+
+        let longest_wait = SETTLE_TIME + Duration::from_secs(self.version.size / BYTES_PER_WAITED_SECOND);
+        if let TextState::Outdated { since } = self.state
+            && (self.seen_at.elapsed() >= SETTLE_TIME || since.elapsed() >= longest_wait)
+        {
+            self.state = self.decode_again()?;
         }
         Ok(())
     }
