@@ -362,6 +362,21 @@ fn windows_text_files_are_read() {
 }
 
 #[test]
+fn utf_16_without_a_mark_is_refused_until_it_is_named() {
+    let dir = test_dir();
+    let orders = [("utf-16le", u16::to_le_bytes as fn(u16) -> [u8; 2]), ("utf-16be", u16::to_be_bytes)];
+    for (name, to_bytes) in orders {
+        let bytes = Vec::from_iter("ERROR cannot pay\r\n".encode_utf16().flat_map(to_bytes));
+        let file = write_file(dir.path(), name, &bytes);
+        for input in [file.as_str(), "-"] {
+            let check = || mcpp(["logs", input, "--fail-on", "level >= ERROR"]).stdin(bytes.clone());
+            check().output().assert_code(1).assert_stderr_contains(&format!("--encoding {name}"));
+            check().args(["--encoding", name]).output().assert_code(4);
+        }
+    }
+}
+
+#[test]
 fn stages_accept_exported_field_names() {
     let dir = test_dir();
     let log = write_file(dir.path(), "a.log", "{\"level\":\"info\",\"msg\":\"m\",\"id\":\"7\",\"k\":1}\n");
@@ -850,5 +865,38 @@ fn id_of_a_record_from_named_stdin_covers_all_of_its_lines() {
     for frames in [1, 10_000] {
         assert_eq!(id(frames, "a"), id(frames, "a"));
         assert_ne!(id(frames, "a"), id(frames, "b"));
+    }
+}
+
+#[test]
+fn a_byte_of_another_encoding_is_a_letter_to_every_regular_expression() {
+    let dir = test_dir();
+    let line = b"ERROR patient M\xfcller; j\xfcrgen@m\xfcller.example has not paid\n";
+    let log = write_file(dir.path(), "a.log", line);
+    let shown = "patient M\u{fffd}ller; j\u{fffd}rgen@m\u{fffd}ller.example has not paid";
+    let auto = json!({ "parse": "auto" });
+    for (stages, expected) in [
+        (json!([{ "parse": { "grok": "%{LOGLEVEL:level} %{GREEDYDATA:message}" } }]), shown),
+        (json!([{ "parse": { "regex": r"(?P<level>\w+) (?P<message>.*)" } }]), shown),
+        (json!([auto, { "filter": r#"message matches "patient.*paid""# }]), shown),
+        (json!([auto, { "set": { "message": r#"capture(message, "patient (\w+)")"# } }]), "M\u{fffd}ller"),
+        (
+            json!([auto, { "set": { "message": r#"replace_regex(message, "^p.*(M\w+);.*", "$1")"# } }]),
+            "M\u{fffd}ller",
+        ),
+        (
+            json!([auto, { "redact": { "email": true, "patterns": ["patient (?P<secret>[^;]+);"] } }]),
+            "patient ******; ********************* has not paid",
+        ),
+    ] {
+        let pipeline = json!({
+            "sources": { "in": { "file": { "paths": [log] } } },
+            "stages": stages,
+            "sinks": { "out": { "console": { "format": "json" } } },
+        });
+        let pipeline = write_file(dir.path(), "pipeline.yaml", pipeline.to_string());
+        let data = test_dir();
+        let output = mcpp(["run", &pipeline, "--once", "--data-dir"]).args([data.path()]).output();
+        assert_messages(&output.assert_code(0).json(), &[expected]);
     }
 }

@@ -6,6 +6,8 @@ use std::io::Read;
 use encoding_rs::{Encoding, UTF_8};
 use encoding_rs_io::DecodeReaderBytesBuilder;
 
+use super::short_text::is_utf8;
+
 /// An encoding of the WHATWG Encoding Standard. The default is UTF-8.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TextEncoding(&'static Encoding);
@@ -64,6 +66,22 @@ impl TextEncoding {
             .utf8_passthru(self.is_utf8())
             .build(bytes)
     }
+}
+
+/// The text in which a user's regular expression is searched. No class of characters matches a byte that is not UTF-8, so even `.*`
+/// would end there. Such a byte is most often a letter of another encoding, and becomes a rare one. Offsets stay valid.
+#[inline]
+pub fn searchable(text: &[u8]) -> Cow<'_, [u8]> {
+    if is_utf8(text) {
+        return Cow::Borrowed(text);
+    }
+
+    let mut letters = Vec::with_capacity(text.len());
+    for chunk in text.utf8_chunks() {
+        letters.extend_from_slice(chunk.valid().as_bytes());
+        letters.extend(chunk.invalid().iter().map(|_| b'q'));
+    }
+    Cow::Owned(letters)
 }
 
 /// UTF-8 text without its byte order mark.

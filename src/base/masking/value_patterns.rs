@@ -6,6 +6,7 @@ use regex::bytes::Regex;
 
 use super::ip_addresses;
 use super::secret_values::Mask;
+use crate::base::lexer::encoding::searchable;
 use crate::base::requirement::Requirement;
 
 /// The name of the group that limits a mask.
@@ -48,7 +49,7 @@ impl CustomPattern {
 
     /// Whether it matches in a text without escapes.
     pub fn is_match(&self, text: &[u8]) -> bool {
-        self.regex.is_match(text)
+        self.regex.is_match(&searchable(text))
     }
 
     /// Whether it may name a key together with its value, as `"pin":"\d+"` does.
@@ -64,6 +65,7 @@ impl CustomPattern {
             }
         };
 
+        let text = &*searchable(text);
         if self.has_secret_group {
             let hits = self.regex.captures_iter(text);
             hits.filter_map(|groups| groups.name(SECRET_GROUP).or(groups.get(0))).for_each(&mut report);
@@ -112,7 +114,7 @@ impl AddressKinds {
     /// Reports those in a text without escapes.
     pub fn find(&self, text: &[u8], f: &mut dyn FnMut(Range<usize>, Mask)) {
         if let Some(email) = self.email_rule(text) {
-            email.find_iter(text).for_each(|hit| f(hit.range(), Mask::Stars));
+            email.find_iter(&searchable(text)).for_each(|hit| f(hit.range(), Mask::Stars));
         }
         if self.ip {
             ip_addresses::find(text).for_each(|range| f(range, Mask::Stars));

@@ -9,6 +9,7 @@ use super::value::{elements, order, order_values, plain, within_limit};
 use super::{CompareOp, Comparison, Expr, ExprNode, FieldRef, Literal, LiteralValue, Relation, ValueExpr};
 use crate::base::event::field::exported_as;
 use crate::base::event::{Batch, Event, Field, Value, escape, json};
+use crate::base::lexer::encoding::searchable;
 use crate::base::text::ndjson::hex_digits;
 use crate::base::text::template::{write_field, write_value};
 use crate::pipeline::expr::json_builder::JsonBuilder;
@@ -222,7 +223,7 @@ fn matches_text<S>(text: &[u8], compare: &Comparison<S>) -> bool {
         return finder.find(text).is_some();
     }
     if let Some(regex) = &compare.regex {
-        return regex.is_match(text);
+        return regex.is_match(&searchable(text));
     }
     let Some(Literal { value: LiteralValue::Text { text: part, .. }, .. }) = compare.literals.first() else {
         return false;

@@ -19,6 +19,7 @@ use crate::base::config::diagnostic::regex_error;
 use crate::base::config::document::NodeValue;
 use crate::base::config::{Diags, Settings};
 use crate::base::event::{Batch, Cell, Field, FieldDemand, Level, RowFlags, Schema, Value, escape};
+use crate::base::lexer::encoding::searchable;
 use crate::base::lexer::literals;
 use crate::base::lexer::short_text::is_short_and_plain;
 use crate::pipeline::expr::{EvalScratch, Expr, Upstream, report};
@@ -318,7 +319,7 @@ impl FilterPattern {
     fn is_in_plain(&self, text: &[u8]) -> bool {
         match self.words.as_ref().filter(|_| text.len() <= MAX_SHORT_TEXT) {
             Some(words) => words.iter().any(|word| literals::find(text, word.as_bytes()).is_some()),
-            None => self.regex.is_match(text),
+            None => self.regex.is_match(&searchable(text)),
         }
     }
 

@@ -4,6 +4,7 @@ use memchr::memmem;
 
 use super::Invocation;
 use crate::base::event::{Value, json};
+use crate::base::lexer::encoding::searchable;
 use crate::base::lexer::pattern::of_message;
 use crate::base::text::template::write_value;
 use crate::pipeline::expr::json_builder::JsonBuilder;
@@ -60,7 +61,7 @@ pub(super) fn replace<'a>(call: &Invocation<'a>, out: &'a mut Vec<u8>) -> Option
 
 pub(super) fn replace_regex<'a>(call: &Invocation<'a>, out: &'a mut Vec<u8>) -> Option<Value<'a>> {
     let (text, mut done) = (call.text(0), 0);
-    for groups in call.compiled.regex.as_ref()?.captures_iter(text) {
+    for groups in call.compiled.regex.as_ref()?.captures_iter(&searchable(text)) {
         let whole = groups.get(0)?;
         // An empty match may be inside a character.
         if whole.is_empty() && text.get(whole.start()).is_some_and(|byte| !starts_character(*byte)) {
@@ -71,7 +72,7 @@ pub(super) fn replace_regex<'a>(call: &Invocation<'a>, out: &'a mut Vec<u8>) -> 
         for (literal, group) in &call.compiled.replacement {
             out.extend_from_slice(literal.as_bytes());
             if let Some(found) = group.and_then(|group| groups.get(group)) {
-                out.extend_from_slice(found.as_bytes());
+                out.extend_from_slice(&text[found.range()]);
             }
             within_limit(out)?;
         }
@@ -81,8 +82,9 @@ pub(super) fn replace_regex<'a>(call: &Invocation<'a>, out: &'a mut Vec<u8>) -> 
 }
 
 pub(super) fn capture<'a>(call: &Invocation<'a>, _: &'a mut Vec<u8>) -> Option<Value<'a>> {
-    let groups = call.compiled.regex.as_ref()?.captures(call.text(0))?;
-    Some(Value::Text(groups.get(call.compiled.group)?.as_bytes()))
+    let text = call.text(0);
+    let found = call.compiled.regex.as_ref()?.captures(&searchable(text))?.get(call.compiled.group)?.range();
+    Some(Value::Text(&text[found]))
 }
 
 pub(super) fn split<'a>(call: &Invocation<'a>, out: &'a mut Vec<u8>) -> Option<Value<'a>> {

@@ -18,6 +18,7 @@ use super::record::RecordView;
 use super::rule_pattern::{CallDetail, CapturedDetails, PatternError, RulePattern};
 use crate::base::config::{Diags, Settings};
 use crate::base::event::{ErrorClass, Value};
+use crate::base::lexer::encoding::searchable;
 use crate::base::text::template::write_value;
 use crate::pipeline::skipping::{RequiredLiterals, Requirement};
 
@@ -309,10 +310,11 @@ impl ExtractRule {
         captured: &mut CapturedDetails,
     ) -> Option<&'a [u8]> {
         let Some((regex, groups)) = &self.regex else { return Some(message) };
-        let captures =
-            regex.captures(message).or_else(|| (!line.is_empty()).then(|| regex.captures(line))?)?;
+        let whole = if line.is_empty() || regex.is_match(&searchable(message)) { message } else { line };
+        let searched = searchable(whole);
+        let captures = regex.captures(&searched)?;
         for (at, detail) in groups {
-            let Some(text) = captures.get(*at).map(|group| group.as_bytes()) else { continue };
+            let Some(text) = captures.get(*at).map(|group| &whole[group.range()]) else { continue };
             captured.set(*detail, text);
             if let CallDetail::Duration(unit) = detail
                 && captured.duration.is_none()
@@ -322,7 +324,7 @@ impl ExtractRule {
                 warn_invalid_duration(regex, text, *unit);
             }
         }
-        captures.get(0).map(|all| all.as_bytes())
+        captures.get(0).map(|all| &whole[all.range()])
     }
 }
 

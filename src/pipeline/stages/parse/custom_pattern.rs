@@ -25,6 +25,7 @@ use crate::base::event::time_resolution::{DefaultZone, ZoneState, set_time};
 use crate::base::event::{
     Batch, Cell, Field, FieldType, Level, Presence, RecordField, Row, RowFlags, Schema, Span,
 };
+use crate::base::lexer::encoding::searchable;
 use crate::pipeline::grammar::formats;
 use columns::CsvLayout;
 use groups::Groups;
@@ -85,11 +86,13 @@ impl GroupSearch {
     fn find(&self, text: &[u8], groups: &mut Groups) -> Result<bool, Exhausted> {
         match self {
             GroupSearch::Regex(regex) => {
+                let text = &*searchable(text);
                 let Some(found) = regex.captures(text) else { return Ok(false) };
                 groups.set(found.iter().map(|group| Some(group?.range())));
                 Ok(true)
             }
             GroupSearch::Grok(regex) => {
+                let text = &*searchable(text);
                 let Some(found) = regex.captures(text).map_err(|_| Exhausted)? else { return Ok(false) };
                 groups.set(found.iter().map(|group| Some(group?.range())));
                 Ok(true)

@@ -127,13 +127,13 @@ impl TextFile {
         }
         if matches!(*text, TextSource::Unknown) {
             let head = self.raw_head(SNIFF_BYTES)?;
-            archive::refuse(&head)?;
+            archive::refuse(&head, self.encoding)?;
             *text = match FileFormat::detect(&head, self.encoding) {
                 FileFormat::Unknown => TextSource::Unknown,
                 FileFormat::Plain => TextSource::Plain,
                 FileFormat::Encoded(packing) => {
                     let source = PackedFile { file: self.file.clone(), packing, encoding: self.encoding };
-                    archive::refuse(&unpacked_head(&source))?;
+                    archive::refuse(&unpacked_head(&source), self.encoding)?;
                     let mut encoded = EncodedFile::new(source, self.path.clone())?;
                     encoded.progress = self.progress.clone();
                     TextSource::Encoded(Box::new(encoded))
@@ -339,7 +339,7 @@ pub(crate) fn decode_stream_as(
     // A log's first line may never end. An archive is written in blocks, the first of which has zeros.
     let is_text = |head: &[u8]| head.len() >= MAX_SIGNATURE_LEN && !head.contains(&0);
     let head = read_head(&mut text, |head| head.contains(&b'\n') || is_text(head))?;
-    archive::refuse(&head)?;
+    archive::refuse(&head, TextEncoding::default())?;
     Ok(Box::new(Cursor::new(head).chain(text)))
 }
 

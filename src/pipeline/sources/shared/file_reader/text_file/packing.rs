@@ -23,9 +23,11 @@ const MAX_MARK_LEN: usize = 3;
 const MAX_XZ_MEMORY: u64 = 256 << 20;
 
 /// The first bytes of each compression; `?` is any byte. Those of bzip2 are text, so its first block or its end follows.
-const SIGNATURES: [(&[u8], Packing); 5] = [
+const SIGNATURES: [(&[u8], Packing); 6] = [
     (b"\x1f\x8b", Packing::Gzip),
     (b"\x28\xb5\x2f\xfd", Packing::Zstd),
+    // pzstd starts with a skippable frame.
+    (b"\x50\x2a\x4d\x18", Packing::Zstd),
     (b"\xfd7zXZ\0", Packing::Xz),
     (b"BZh?1AY&SY", Packing::Bzip2),
     (b"BZh?\x17rE8P\x90", Packing::Bzip2),

@@ -64,12 +64,13 @@ impl Reader {
 #[test]
 fn encoding_is_detected_from_the_first_bytes() {
     let unmarked = utf16("one\n", false);
-    let cases: [(&[u8], FileFormat); 21] = [
+    let cases: [(&[u8], FileFormat); 22] = [
         (b"", FileFormat::Unknown),
         (b"\x1f", FileFormat::Unknown),
         (b"\x1f\x8b", FileFormat::Encoded(Packing::Gzip)),
         (b"\x28\xb5\x2f", FileFormat::Unknown),
         (b"\x28\xb5\x2f\xfd", FileFormat::Encoded(Packing::Zstd)),
+        (b"P*M\x18\x04\0\0\0", FileFormat::Encoded(Packing::Zstd)),
         (b"\xff\xfe", FileFormat::Unknown),
         (b"\xfe\xff\0a", FileFormat::Encoded(Packing::Wide)),
         (&unmarked, FileFormat::Plain),
