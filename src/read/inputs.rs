@@ -176,9 +176,7 @@ impl LineOptions {
                 settings[name] = json!(value);
             }
         }
-        if !self.keeps_envelopes {
-            settings["unwrap"] = json!(self.fields);
-        }
+        settings["unwrap"] = if self.keeps_envelopes { json!(false) } else { json!(self.fields) };
         settings
     }
 }

@@ -320,11 +320,13 @@ fn flags_name_the_fields_of_lines_and_of_tables() {
 }
 
 #[test]
-fn a_pipeline_unwraps_only_by_its_setting_and_masks_the_inner_line() {
+fn a_pipeline_unwraps_unless_it_opts_out_and_masks_the_inner_line() {
     let dir = test_dir();
     let log = log_of(r#"{"text":"LINE"}"#)
         + r#"{"text":"2026-03-10 03:01:00,000 - a - ERROR - tool_error: pay password=hunter2hunter2"}"#;
-    for (parse, errors) in [("auto", 0), ("{ unwrap: true }", 4), ("{ unwrap: { message: text } }", 4)] {
+    for (parse, errors) in
+        [("auto", 4), ("{ unwrap: false }", 0), ("json", 0), ("{ unwrap: { message: text } }", 4)]
+    {
         let text = format!(
             "sources: {{ in: {{ stdin: {{}} }} }}\nstages: [ {{ parse: {parse} }}, {{ redact: {{}} }}, {{ extract: tools }} ]\n\
              sinks: {{ out: {{ console: {{ format: json }} }} }}\n"

@@ -106,7 +106,7 @@ fn a_pipe_gives_the_events_of_the_file() {
 #[test]
 #[ignore = "needs python"]
 fn a_pipeline_and_a_follower_give_the_events_of_the_file() {
-    let pipeline = "sources: { in: { file: { paths: [shop.log] } } }\nstages: [ parse: { unwrap: true }, extract: tools ]\n\
+    let pipeline = "sources: { in: { file: { paths: [shop.log] } } }\nstages: [ parse: auto, extract: tools ]\n\
                     sinks: { out: { console: { format: json } } }\n";
     let mut forms = all_forms(test_dir().path());
     forms.retain(|(name, _)| has_record_per_line(name));

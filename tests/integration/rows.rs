@@ -170,7 +170,7 @@ fn run_to_end(log: &str) -> ProcessOutput {
 fn run_stages(log: &str, later: &str) -> ProcessOutput {
     let dir = test_dir();
     write_file(dir.path(), "shop.log", log);
-    let pipeline = "sources: { in: { file: { paths: [shop.log] } } }\nstages: [ { parse: { unwrap: true } }, LATER ]\n\
+    let pipeline = "sources: { in: { file: { paths: [shop.log] } } }\nstages: [ { parse: auto }, LATER ]\n\
                     sinks: { out: { console: { format: json } } }\n";
     mcpp(["run", "--once", &write_file(dir.path(), "app.yaml", pipeline.replace("LATER", later))])
         .output()

@@ -226,8 +226,9 @@ impl Parse {
         }
         parse.keeps_text = map.keep_text;
         parse.date_order = map.date_order.map(DateOrder::to_orders);
-        parse.unwrap = map.unwrap.clone().and_then(Toggle::get);
-        if parse.unwrap.is_some() && (!matches!(parse.format, ParseFormat::Auto) || map.field.is_some()) {
+        let can_unwrap = matches!(parse.format, ParseFormat::Auto) && map.field.is_none();
+        parse.unwrap = map.unwrap.clone().unwrap_or(Toggle::Enabled(can_unwrap)).get();
+        if parse.unwrap.is_some() && !can_unwrap {
             let help = Some("remove it, or the setting that chooses a format or a field".to_owned());
             diags.error(settings.key_at(&["unwrap"]), "`unwrap` needs the format `auto`", "here", help);
         }

@@ -350,7 +350,7 @@ fn compile_filter(condition: Option<&str>) -> Result<Option<RecordFilter>, Comma
     let Some(condition) = condition else { return Ok(None) };
     let pipeline = json!({
         "sources": { "letters": { "stdin": {} } },
-        "stages": [{ "parse": "auto" }, { "filter": condition }],
+        "stages": [{ "parse": { "unwrap": false } }, { "filter": condition }],
         "sinks": { "nowhere": { "blackhole": {} } },
     });
     let options = CheckOptions { pushdown: false, ..CheckOptions::default() };

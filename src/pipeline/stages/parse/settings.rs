@@ -75,7 +75,8 @@ pub struct ParseOptions {
     /// With a map in `multiline`: a line that matches this regular expression is appended to the record and ends it.
     pub flush_pattern: Option<String>,
     /// Find the log line inside each record of a shipper or a log service, and parse it too. A map names the fields
-    /// `message`, `time`, `level` and `server` instead of finding them by their content. Default: `false`.
+    /// `message`, `time`, `level` and `server` instead of finding them by their content. Default: `true` for the
+    /// format `auto`.
     pub unwrap: Option<Toggle<EnvelopeFields>>,
     /// Leave `message` and `raw` as they are when a later stage removes or replaces a field, as Filebeat does. Default:
     /// `false`, so that [the text changes too](../concepts/fields.md#the-text-follows-its-fields).
