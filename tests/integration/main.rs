@@ -106,6 +106,7 @@ mod query;
 mod removed_fields;
 mod renewal;
 mod replay;
+mod roles;
 mod rotation;
 mod routes;
 mod rows;

@@ -2,6 +2,7 @@
 //!
 //! * `documents`, `tables` and `text` frame each form of the catalog into records with named fields.
 //! * `unlisted` finds the form of any other table or document.
+//! * `newest_first` finds an ordinary log in reverse order, whose rows are only sorted.
 //! * `entry_builder` passes each record to the [unwrapper](super::envelope). Its line is then parsed like any other.
 //! * Exports are often newest first or ordered by stream, so `conversion` sorts them, through temporary files.
 //!
@@ -12,6 +13,7 @@ mod documents;
 mod entry;
 mod entry_builder;
 mod files;
+mod newest_first;
 mod pieces;
 mod tables;
 mod text;
@@ -32,6 +34,7 @@ use crate::pipeline::sources::shared::envelope::catalog::{CATALOG, Form};
 use crate::pipeline::sources::shared::envelope::text_header::{self, MAX_LEADING_LINES};
 use conversion::Conversion;
 pub(crate) use files::UnwrappedFiles;
+use newest_first::NewestFirst;
 use pieces::{Piece, PieceSink};
 
 /// The number of bytes that decide the form. They must hold the first record.
@@ -47,7 +50,16 @@ const LIVE_DELAY: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 pub(crate) struct Export {
     form: Cow<'static, Form>,
-    header: Option<tables::Header>,
+    rows: Rows,
+}
+
+/// How an export is split into rows.
+#[derive(Clone, Debug)]
+enum Rows {
+    /// By its form's pattern, or else as JSON.
+    OfForm,
+    Table(tables::Header),
+    NewestFirst(Box<NewestFirst>),
 }
 
 impl Export {
@@ -56,7 +68,10 @@ impl Export {
         let head = without_mark(head);
         match Export::find_listed(head) {
             Some(export) => Some(unlisted::complete(export, head, options)),
-            None => unlisted::detect(head, options),
+            None => unlisted::detect(head, options).or_else(|| {
+                let rows = Rows::NewestFirst(Box::new(NewestFirst::detect(head, &options.named)?));
+                Some(Export { form: Cow::Owned(Form::named("a log whose newest line is first")), rows })
+            }),
         }
     }
 
@@ -70,7 +85,7 @@ impl Export {
     }
 
     fn listed(form: &'static Form, header: Option<tables::Header>) -> Export {
-        Export { form: Cow::Borrowed(form), header }
+        Export { form: Cow::Borrowed(form), rows: header.map_or(Rows::OfForm, Rows::Table) }
     }
 
     fn find_listed(head: &[u8]) -> Option<Export> {
@@ -131,7 +146,7 @@ impl Export {
                 Piece::Summary(rest) => {
                     path.split_once('.').is_some_and(|(outer, _)| rest.member(outer).is_some())
                 }
-                Piece::Stray(_) | Piece::Damaged => false,
+                Piece::Stray(_) | Piece::Verbatim(_) | Piece::Damaged => false,
             };
             Err(io::ErrorKind::Other.into())
         }));
@@ -142,10 +157,11 @@ impl Export {
         let start = input.fill_buf()?;
         let mark = start.len() - without_mark(start).len();
         input.consume(mark);
-        match (self.header, &self.form.text) {
-            (Some(header), _) => tables::read(input, header, &self.form, sink),
-            (None, Some(pattern)) => text::read(input, pattern.get(), &self.form, sink),
-            (None, None) => documents::read(input, &self.form, sink),
+        match (&self.rows, &self.form.text) {
+            (Rows::Table(header), _) => tables::read(input, *header, &self.form, sink),
+            (Rows::NewestFirst(log), _) => log.read(input, sink),
+            (Rows::OfForm, Some(pattern)) => text::read(input, pattern.get(), &self.form, sink),
+            (Rows::OfForm, None) => documents::read(input, &self.form, sink),
         }
     }
 

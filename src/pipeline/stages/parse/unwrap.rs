@@ -20,9 +20,10 @@ pub(super) use split::split;
 
 use super::origin_hash::origin_hash;
 use crate::base::event::envelope::EnvelopeFields;
-use crate::base::event::{Batch, Row, RowFlags, SharedOrigin, json};
+use crate::base::event::{Batch, Row, RowFlags, SharedOrigin, is_container_id, json};
 use crate::pipeline::grammar::formats::{LineTime, parse_time, parse_time_prefix};
 use crate::pipeline::sources::shared::envelope::place;
+use crate::pipeline::sources::shared::envelope::sample::rival_messages;
 use crate::pipeline::sources::shared::envelope::sampled_form::SampledForm;
 use crate::pipeline::sources::shared::exports::Export;
 
@@ -69,6 +70,9 @@ pub(super) struct SavedDecision {
 
 impl UnwrapState {
     pub(super) fn save(&self) -> Vec<SavedDecision> {
+        if self.0.iter().all(|decision| decision.form.is_none()) {
+            return Vec::new();
+        }
         let save = |decision: &Arc<Decision>| SavedDecision {
             origin: decision.origin,
             form: decision.form.as_deref().cloned(),
@@ -151,10 +155,22 @@ impl Decision {
             sample.push(record);
         }
 
+        let found = SampledForm::infer(&Vec::from_iter(sample.iter().map(Vec::as_slice)), named);
         if is_first {
             named.warn_of_missing(log, |name| {
                 sample.iter().any(|record| place::text_of(record, name).is_some())
             });
+            let rivals = rival_messages(&Vec::from_iter(sample.iter().map(Vec::as_slice)));
+            if !rivals.is_empty()
+                && named.line.is_none()
+                && found.as_ref().is_none_or(SampledForm::is_own_line)
+            {
+                tracing::warn!(
+                    "the message of {log} may be in `{}`, so each record is its own; name one with `--message-field` or \
+                     `unwrap: {{ message: … }}`",
+                    rivals.join("` or `")
+                );
+            }
             if let Some(service) = sample.first().and_then(|record| Export::live_list_of(record)) {
                 tracing::warn!(
                     "each line of {log} is a list of {service}'s records, and is read as one JSON record; to get them, pipe the \
@@ -164,7 +180,6 @@ impl Decision {
         }
 
         // Held records still need the form that has split them.
-        let found = SampledForm::infer(&Vec::from_iter(sample.iter().map(Vec::as_slice)), named);
         self.form = found.map(Arc::new).or(self.form.take());
         if sample.len() >= MIN_SAMPLE_RECORDS || bytes > SAMPLE_BYTES {
             self.sample = None;
@@ -180,7 +195,7 @@ fn is_record(row: &Row) -> bool {
 /// Which decision applies to the records of an origin.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Scope {
-    /// None, because their source has unwrapped them.
+    /// None, because their source has unwrapped them or they need no unwrapping.
     Unwrapped,
     Own(u16),
     /// That for each record's keys.
@@ -198,9 +213,12 @@ fn decision_of(state: &mut UnwrapState, scopes: &[Scope], batch: &Batch, row: &R
 
 /// Adds a batch to the open samples. Returns the scope of each of its origins.
 fn decide(state: &mut UnwrapState, batch: &Batch, named: &EnvelopeFields) -> Vec<Scope> {
+    let is_automatic = *named == EnvelopeFields::default();
     let mut scopes = Vec::with_capacity(batch.origins.len());
     for shared in &batch.origins {
-        if shared.wrapping.is_some() || !shared.envelope.is_empty() {
+        // A container's log is no shipper's output, by whichever driver it has come.
+        let is_container = shared.origin.container.as_deref().is_some_and(is_container_id);
+        if shared.wrapping.is_some() || !shared.envelope.is_empty() || is_container && is_automatic {
             scopes.push(Scope::Unwrapped);
         } else {
             scopes.push(

@@ -1,7 +1,8 @@
 //! Decides from a sample of records whether they are envelopes, and where they have their parts.
 //!
 //! * A field or the rest of a line is the log line if enough of its values parse as one. Names play no part.
-//! * A field is the time if nearly all its values are times in order, and the level if nearly all are levels.
+//! * A field is the time if nearly all its values are times, the level if nearly all are levels, and the message if they are
+//!   running text. Names only break ties.
 //! * Only the server needs the catalog of names, because its content cannot show it.
 
 use std::cmp::Reverse;
@@ -36,6 +37,15 @@ const MIN_CONSTANT_SAMPLE: usize = 5;
 
 /// The times that a number in an unknown field may stand for: 2001 to 2100.
 const PLAUSIBLE_TIMES: std::ops::Range<Nanos> = 1_000_000_000 * SECOND..4_100_000_000 * SECOND;
+
+/// Times in no order are within this period of each other. Random ids and birthdays are not.
+const MAX_UNORDERED_PERIOD: u64 = 366 * 86_400 * SECOND.unsigned_abs();
+
+/// The most fields of one record that may get a role. Each costs a pass over the sample.
+const MAX_SAMPLED_FIELDS: usize = 256;
+
+/// The parts of a name that speak for a time.
+const TIME_WORDS: [&str; 2] = ["time", "date"];
 
 /// The most envelopes around one line.
 const MAX_ENVELOPES: usize = 3;
@@ -160,10 +170,13 @@ impl SampledForm {
                 .or_else(|| find_field_with_frames(&records))
                 .or_else(|| find_listed_line(&records, listed?))
                 .or_else(|| find_prefix(&records))
+                .or_else(|| Some((vec![LinePlace::Field(find_message(&records)?)], Evidence::default())))
                 .unwrap_or_default(),
         };
         let is_log = !lines.is_empty() || is_most(&records, |record| has_role(record, is_message_or_level));
-        let time = named.time.clone().or_else(|| find_time(&records).filter(|_| is_log));
+        // One or two records cannot show that a time changes as that of a log does.
+        let is_evident = |name: &String| is_log || records.len() > 2 || has_word(name, &TIME_WORDS);
+        let time = named.time.clone().or_else(|| find_time(&records).filter(is_evident));
         let level = named.level.clone().or_else(|| find_level(&records).filter(|_| is_log || time.is_some()));
         let has =
             |name: &str| !lines.is_empty() && is_most(&records, |record| record.fields.contains_key(name));
@@ -214,9 +227,13 @@ pub fn find_fields(sample: &[&[u8]]) -> EnvelopeFields {
                 None
             }
         });
-    let time = names(&records).into_iter().find(|name| has_times(&records, name));
     let level = names(&records).into_iter().find(|name| has_levels(&records, name));
-    EnvelopeFields { line, time, level, server: None }
+    EnvelopeFields {
+        line: line.or_else(|| find_message(&records)),
+        time: best_time(&records),
+        level,
+        server: None,
+    }
 }
 
 /// The fields beside `line` that tell the writers of a sample of JSON records apart.
@@ -224,13 +241,20 @@ pub fn find_writers(sample: &[&[u8]], line: &str) -> Vec<String> {
     find_writer_fields(&to_records(sample), &[LinePlace::Field(line.to_owned())], None)
 }
 
-/// Whether JSON records have the single lines of a stack trace, and are newest first. Only a sort can join these.
-pub fn has_reversed_trace(sample: &[&[u8]]) -> bool {
-    let records = to_records(sample);
-    let falls = |name: &String| {
-        has_times(&records, name) && times_in(&records, name).first() > times_in(&records, name).last()
-    };
-    find_field_with_frames(&records).is_some() && names(&records).iter().any(falls)
+/// The fields of which any may be the message of a sample of JSON records, if nothing decides between them.
+pub fn rival_messages(sample: &[&[u8]]) -> Vec<String> {
+    let is_message = |role| matches!(role, KeyRole::Message(_) | KeyRole::Log);
+    let mut has_message = false;
+    let Some(first) = sample.first() else { return Vec::new() };
+    let end = json::members(first, |member| {
+        has_message |= role(&first[member.key.0..member.key.1]).is_some_and(is_message)
+    });
+    if end.is_none() || has_message {
+        return Vec::new();
+    }
+
+    let candidates = message_candidates(&to_records(sample));
+    if candidates.len() > 1 { candidates } else { Vec::new() }
 }
 
 fn to_records<'a>(sample: &[&'a [u8]]) -> Vec<SampledRecord<'a>> {
@@ -242,7 +266,14 @@ fn to_records<'a>(sample: &[&'a [u8]]) -> Vec<SampledRecord<'a>> {
         if text.starts_with(b"{") {
             own.level = level_of_document(text);
         }
-        SampledRecord { text, fields: fields(text).into_map(), own }
+        let mut all = fields(text);
+        if all.len() > MAX_SAMPLED_FIELDS {
+            all.shared_sort_by_key(|(name, found)| {
+                (role(name.as_bytes()).is_none(), name.matches('.').count(), !found.is_escaped)
+            });
+            all.truncate(MAX_SAMPLED_FIELDS);
+        }
+        SampledRecord { text, fields: all.into_map(), own }
     };
     texts.map(to_record).collect()
 }
@@ -461,18 +492,59 @@ fn find_text_field(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Evi
         return None;
     }
 
-    let is_text = |name: &&String| {
-        let is_string =
-            |record: &SampledRecord<'_>| record.fields.get(*name).is_some_and(|found| found.is_escaped);
-        let values = records.iter().filter_map(|record| value_of(record, name));
-        let sentences = BTreeSet::from_iter(values.filter(|value| value.contains(&b' ')));
-        is_most(records, is_string) && sentences.len() > 2 && !has_times(records, name)
-    };
+    let is_text = |name: &&String| sentences_in(records, name) > 2;
     let [name] = Vec::from_iter(all.iter().filter(is_text))[..] else { return None };
     let evidence = evidence_of_field(records, name);
     let values = Vec::from_iter(records.iter().filter_map(|record| value_of(record, name)));
     let is_log = evidence.lines > 0 || values.iter().any(|value| hints_at_log(value));
     is_log.then(|| (vec![LinePlace::Field(name.clone())], evidence))
+}
+
+/// The number of different texts of several words in a field that nearly all records have as a text, and that is no time.
+fn sentences_in(records: &[SampledRecord<'_>], name: &str) -> usize {
+    let is_string =
+        |record: &SampledRecord<'_>| record.fields.get(name).is_some_and(|found| found.is_escaped);
+    if !is_most(records, is_string) || 2 * times_in(records, name).len() > records.len() {
+        return 0;
+    }
+    let values = records.iter().filter_map(|record| value_of(record, name));
+    BTreeSet::from_iter(values.filter(|value| value.contains(&b' '))).len()
+}
+
+/// The field with the message, if `parse` finds none.
+fn find_message(records: &[SampledRecord<'_>]) -> Option<String> {
+    let [name] = message_candidates(records).try_into().ok()?;
+    Some(name)
+}
+
+/// The fields of running text in JSON records that have no message under a usual name. In a log with neither levels nor such a
+/// name, as that of requests, a text is only a detail.
+fn message_candidates(records: &[SampledRecord<'_>]) -> Vec<String> {
+    let is_message = |role| matches!(role, KeyRole::Message(_) | KeyRole::Log);
+    let lacks_message = |record: &SampledRecord<'_>| {
+        record.text.starts_with(b"{") && !has_role(record, is_message) && !is_understood(record)
+    };
+    if records.is_empty() || !is_most(records, lacks_message) {
+        return Vec::new();
+    }
+
+    let all = names(records);
+    let has_levels = is_most(records, |record| record.own.level.is_some())
+        || all.iter().any(|name| has_levels(records, name));
+    let is_text = |name: &&String| {
+        let mut values = records.iter().filter_map(|record| value_of(record, name));
+        sentences_in(records, name) > 0 && values.all(|value| !value.starts_with(b"{"))
+    };
+    let (named, others): (Vec<&String>, Vec<&String>) =
+        all.iter().filter(is_text).partition(|name| has_word(name, &["message", "msg"]));
+
+    if !named.is_empty() && (has_levels || best_time(records).is_some()) {
+        named.into_iter().cloned().collect()
+    } else if has_levels {
+        others.into_iter().filter(|name| sentences_in(records, name) > 1).cloned().collect()
+    } else {
+        Vec::new()
+    }
 }
 
 /// The records' message or other text, if it is a single line of a stack trace in some. An application would keep its trace in
@@ -611,7 +683,18 @@ fn find_time(records: &[SampledRecord<'_>]) -> Option<String> {
         is_text && record.own.has_time
             || record.fields.keys().filter(is_time).any(|name| time_of(record, name).is_some())
     };
-    names(records).into_iter().filter(|_| !records.iter().any(has_own)).find(|name| has_times(records, name))
+    if records.iter().any(has_own) { None } else { best_time(records) }
+}
+
+/// Of the fields that have times, the first whose times are in order, or else the first whose name says so.
+fn best_time(records: &[SampledRecord<'_>]) -> Option<String> {
+    let candidates = names(records).into_iter().filter(|name| has_times(records, name));
+    candidates.min_by_key(|name| (!is_ordered(&times_in(records, name)), !has_word(name, &TIME_WORDS)))
+}
+
+fn has_word(name: &str, words: &[&str]) -> bool {
+    let name = name.to_lowercase();
+    words.iter().any(|word| name.contains(word))
 }
 
 /// A time with its date. Only its order matters here, so the zone does not.
@@ -629,14 +712,20 @@ fn times_in(records: &[SampledRecord<'_>], name: &str) -> Vec<Nanos> {
     records.iter().filter_map(|record| time_of(record, name)).collect()
 }
 
-/// Whether a field has times that mostly rise or mostly fall. A constant is a start time or an id, unless the sample is
-/// too small to tell.
+/// Whether a field has the times of its records. A constant is a start time or an id, unless the sample is too small to tell.
 fn has_times(records: &[SampledRecord<'_>], name: &str) -> bool {
     let times = times_in(records, name);
+    let Some((first, last)) = times.iter().min().zip(times.iter().max()) else { return false };
+    10 * times.len() >= 9 * records.len()
+        && (first < last || times.len() < 3)
+        && (is_ordered(&times) || first.abs_diff(*last) <= MAX_UNORDERED_PERIOD)
+}
+
+/// Whether times mostly rise or mostly fall.
+fn is_ordered(times: &[Nanos]) -> bool {
     let rises = times.windows(2).filter(|pair| pair[0] < pair[1]).count();
     let falls = times.windows(2).filter(|pair| pair[0] > pair[1]).count();
-    let is_ordered = 3 * rises.min(falls) <= rises.max(falls) && (rises + falls > 0 || times.len() < 3);
-    !times.is_empty() && 10 * times.len() >= 9 * records.len() && is_ordered
+    3 * rises.min(falls) <= rises.max(falls)
 }
 
 /// A field whose values are streams, such as `source` of Docker's log drivers.
@@ -659,7 +748,7 @@ fn find_level(records: &[SampledRecord<'_>]) -> Option<String> {
 /// field must be at the top and also have ordinary levels.
 fn has_levels(records: &[SampledRecord<'_>], name: &str) -> bool {
     let level_of = |record: &SampledRecord<'_>| Level::parse(value_of(record, name)?.trim_ascii());
-    let has_fitting_name = ["lev", "lvl", "sev"].iter().any(|part| name.to_lowercase().contains(part));
+    let has_fitting_name = has_word(name, &["lev", "lvl", "sev"]);
     let is_ordinary =
         !name.contains('.') && records.iter().filter_map(level_of).any(|level| level < Level::Warn);
     (has_fitting_name || is_ordinary) && is_most(records, |record| level_of(record).is_some())

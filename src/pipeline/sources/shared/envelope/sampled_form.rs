@@ -117,11 +117,14 @@ impl SampledForm {
         self.named.line.is_some() || self.lines == [LinePlace::AfterService]
     }
 
+    /// Whether a row has no line inside.
+    pub fn is_own_line(&self) -> bool {
+        self.lines == [LinePlace::Whole]
+    }
+
     /// The field with the time, if the records are otherwise those of an ordinary log.
     pub fn lone_time_field(&self) -> Option<&str> {
-        self.time
-            .as_deref()
-            .filter(|_| self.lines == [LinePlace::Whole] && self.level.is_none() && self.server.is_none())
+        self.time.as_deref().filter(|_| self.is_own_line() && self.level.is_none() && self.server.is_none())
     }
 
     /// Whether a row's level is a word of its line, which the parser of a header has found behind a prefix.

@@ -60,7 +60,7 @@ impl Unwrapper {
     /// Takes the parts out of a row.
     pub fn unwrap<'a>(&mut self, parts: &mut Parts<'a, '_>) -> Unwrapped<'a> {
         let writers = parts.candidates(Part::Writer).filter_map(|(_, value)| value.as_str());
-        let writer = writers.fold(0, |sum, text| xxh3_64_with_seed(text.as_bytes(), sum));
+        let mut writer = writers.fold(0, |sum, text| xxh3_64_with_seed(text.as_bytes(), sum));
 
         let (line, copied) = take_innermost_line(parts).map(|line| (line.text, line.copied)).unzip();
         // A line of mcpp's export has all its fields itself.
@@ -69,9 +69,15 @@ impl Unwrapper {
             parts.fields = Fields::default();
         }
 
+        // A stream or an instance that names no server still has lines of its own.
+        let origin = self.take_origin(parts);
+        if let (None, Some(container)) = (&origin.deployment, &origin.container) {
+            writer = xxh3_64_with_seed(container.as_bytes(), writer);
+        }
+
         Unwrapped {
             line,
-            origin: self.take_origin(parts),
+            origin,
             stream: parts.take(Part::Stream, to_stream).unwrap_or_default(),
             level: take_level(parts),
             writer,

@@ -8,7 +8,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::ExportOptions;
 use super::entry::{Entry, Provenance};
 use super::entry_builder::{EntryBuilder, MAX_FIELD_BYTES};
-use super::pieces::Piece;
+use super::pieces::{Piece, VerbatimRows};
 use crate::base::event::{NO_TIME, Nanos};
 use crate::base::wording::{count, grouped};
 use crate::pipeline::sinks::shared::time_merge::external_sort::{ExternalSort, SortLimits};
@@ -94,6 +94,12 @@ impl<'l, W: Write> Conversion<'l, W> {
                 Entry { line: text.as_bytes(), ..Entry::default() }.encode(&mut self.scratch);
                 self.last_time
             }
+            Piece::Verbatim(VerbatimRows { text, time, line }) => {
+                self.records += 1;
+                self.lines += 1;
+                Entry { line: line.as_bytes(), verbatim: text, ..Entry::default() }.encode(&mut self.scratch);
+                time.and_then(|time| self.entries.resolve(time)).unwrap_or(self.last_time)
+            }
             Piece::Summary(summary) => {
                 self.failure = self.failure.or(self.form.failed.find(&summary));
                 self.summary = summary;
@@ -158,6 +164,10 @@ impl<'l, W: Write> Conversion<'l, W> {
     }
 
     fn write(&mut self, entry: Entry<'_>, time: Nanos) -> io::Result<()> {
+        if !entry.verbatim.is_empty() {
+            return self.out.write_all(entry.verbatim);
+        }
+
         let server = server_key(&entry);
         let is_counted = match entry.provenance {
             Provenance::Foreign => false,
@@ -213,7 +223,7 @@ impl<'l, W: Write> Conversion<'l, W> {
             self.failure.map(|name| format!("`{name}` shows that the search did not finish; repeat it")),
             (10 * self.lines < self.records).then(|| {
                 let few = if self.lines == 0 { "no" } else { "hardly any" };
-                format!("{few} record has a line; export the field `message` too")
+                format!("{few} record has a line; export the field `message` too, or name another with --message-field")
             }),
         ];
         omissions.into_iter().flatten().collect()

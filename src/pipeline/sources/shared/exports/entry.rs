@@ -66,6 +66,8 @@ pub(super) struct Entry<'a> {
     /// The fields that the envelope omits or changes, likewise.
     pub hidden: &'a [u8],
     pub line: &'a [u8],
+    /// The rows of an ordinary log, which are written in place of all else.
+    pub verbatim: &'a [u8],
 }
 
 impl<'a> Entry<'a> {
@@ -83,7 +85,16 @@ impl<'a> Entry<'a> {
         out.extend_from_slice(&self.writer.to_le_bytes());
 
         let [deployment, template, container] = self.origin;
-        for text in [self.stream, deployment, template, container, self.envelope, self.hidden, self.line] {
+        for text in [
+            self.stream,
+            deployment,
+            template,
+            container,
+            self.envelope,
+            self.hidden,
+            self.line,
+            self.verbatim,
+        ] {
             out.extend_from_slice(&(text.len() as u32).to_le_bytes());
             if !text.is_empty() {
                 out.extend_from_slice(text);
@@ -116,6 +127,7 @@ impl<'a> Entry<'a> {
             envelope: text()?,
             hidden: text()?,
             line: text()?,
+            verbatim: text()?,
         })
     }
 

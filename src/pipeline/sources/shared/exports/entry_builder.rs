@@ -33,6 +33,8 @@ pub(super) struct RecordFacts {
 /// Builds the entries of one export.
 pub(super) struct EntryBuilder<'l> {
     layout: &'l EnvelopeLayout,
+    /// Its values are all texts.
+    is_table: bool,
     zone: Option<DefaultZone>,
     zone_state: ZoneState,
     unwrapper: Unwrapper,
@@ -48,6 +50,7 @@ impl<'l> EntryBuilder<'l> {
         zone_state.date_orders = options.date_orders.unwrap_or(zone_state.date_orders);
         EntryBuilder {
             layout: &form.layout,
+            is_table: form.table,
             zone: options.zone.filter(|_| !form.utc),
             zone_state,
             unwrapper: Unwrapper::default(),
@@ -72,6 +75,10 @@ impl<'l> EntryBuilder<'l> {
             copied.binary_search_by(|other| other.as_str().cmp(key)).is_err() && !value.is_empty()
         });
 
+        if self.is_table {
+            parts.fields.values_mut().for_each(open_object);
+        }
+
         let has_line = line.as_ref().is_some_and(|line| !line.is_empty());
         let text = match line {
             Some(line) => line,
@@ -94,6 +101,7 @@ impl<'l> EntryBuilder<'l> {
             envelope: &self.envelope,
             hidden: &self.hidden,
             line: text.as_bytes(),
+            verbatim: b"",
         };
         entry.encode(out);
         RecordFacts { time, has_line, has_counts, is_shortened }
@@ -135,6 +143,11 @@ impl<'l> EntryBuilder<'l> {
             .or_else(|| timestamp::parse_time(kibana()?.to_string().as_bytes()))
             .or_else(|| timestamp::parse_time(format!("{text}:00").as_bytes()))
             .filter(|found| !matches!(found, LineTime::OfDay(_) | LineTime::NoYear { .. }))?;
+        self.resolve(found)
+    }
+
+    /// Completes a time with the zone and the dates of the export.
+    pub fn resolve(&mut self, found: LineTime) -> Option<Nanos> {
         resolve(found, NO_TIME, time::process_start(), self.zone, &mut self.zone_state).0
     }
 
@@ -157,6 +170,14 @@ impl<'l> EntryBuilder<'l> {
             }
         }
         Some(time)
+    }
+}
+
+/// Replaces a cell that holds a JSON object by that object.
+fn open_object(cell: &mut Value<'_>) {
+    let text = cell.as_str().filter(|text| text.starts_with('{'));
+    if let Some(members) = text.and_then(Fields::parse).map(Fields::into_owned) {
+        *cell = Value::Object(members);
     }
 }
 

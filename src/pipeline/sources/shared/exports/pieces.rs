@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::io::{self, BufRead, Read as _};
 
+use crate::base::lexer::timestamp::LineTime;
 use crate::pipeline::sources::shared::decode::mention_invalid_bytes;
 use crate::pipeline::sources::shared::envelope::fields::Fields;
 
@@ -17,8 +18,20 @@ pub(super) enum Piece<'a> {
     Summary(Fields<'static>),
     /// Text between the records.
     Stray(String),
+    /// A part of an ordinary log.
+    Verbatim(VerbatimRows<'a>),
     /// A record or document that is cut or invalid.
     Damaged,
+}
+
+/// A line with a time, and the lines without one that follow it. They are sorted as one, and written as they are.
+#[derive(Debug, PartialEq)]
+pub(super) struct VerbatimRows<'a> {
+    /// With its line ends.
+    pub text: &'a [u8],
+    pub time: Option<LineTime>,
+    /// The server's line inside the first row, which may show the order of rows with equal times.
+    pub line: &'a str,
 }
 
 /// Receives the pieces. An error ends the reading.

@@ -2,20 +2,17 @@
 
 use std::borrow::Cow;
 
-use memchr::memmem;
-
 use super::pieces::Piece;
-use super::{Export, ExportOptions, is_own_record, tables};
+use super::{Export, ExportOptions, Rows, is_own_record, tables};
 use crate::base::event::envelope::EnvelopeFields;
 use crate::base::lexer::json;
 use crate::base::lexer::json_nesting::{ByteRole, Nesting};
-use crate::base::lexer::short_text::split_lines;
 use crate::base::lexer::timestamp::{parse_time, parse_time_prefix};
 use crate::pipeline::sources::shared::envelope::catalog::{CATALOG, Form};
 use crate::pipeline::sources::shared::envelope::fields::{Fields, Value};
 use crate::pipeline::sources::shared::envelope::layout::Part;
 use crate::pipeline::sources::shared::envelope::parts::Parts;
-use crate::pipeline::sources::shared::envelope::sample::{find_fields, find_writers, has_reversed_trace};
+use crate::pipeline::sources::shared::envelope::sample::{find_fields, find_writers};
 
 const SAMPLE_RECORDS: usize = 200;
 
@@ -40,7 +37,7 @@ impl Sample {
                 Piece::Record(fields) => {
                     sample.records.push(Parts::open(fields, &export.form.layout).fields.into_owned())
                 }
-                Piece::Stray(_) | Piece::Damaged => sample.others += 1,
+                Piece::Stray(_) | Piece::Verbatim(_) | Piece::Damaged => sample.others += 1,
                 Piece::Summary(_) => {}
             }
             if sample.records.len() < SAMPLE_RECORDS { Ok(()) } else { Err(std::io::ErrorKind::Other.into()) }
@@ -154,7 +151,7 @@ fn tables(head: &[u8]) -> Vec<Export> {
         .then(|| {
             let mut form = Form::named("a table");
             form.table = true;
-            Export { form: Cow::Owned(form), header: Some(header) }
+            Export { form: Cow::Owned(form), rows: Rows::Table(header) }
         })
     };
     tables::headers(head).into_iter().filter_map(to_export).collect()
@@ -168,25 +165,13 @@ fn documents(head: &[u8]) -> Vec<Export> {
         if list.has_rows {
             form.columns = (1..=MAX_COLUMNS).map(|number| format!("column_{number}")).collect();
         }
-        Export { form: Cow::Owned(form), header: None }
+        Export { form: Cow::Owned(form), rows: Rows::OfForm }
     };
     let head = head.trim_ascii_start();
-    if is_reversed_output(head) {
-        let mut form = CATALOG.unlisted.clone();
-        form.json = Some(String::new());
-        vec![Export { form: Cow::Owned(form), header: None }]
-    } else if is_own_record(head) || is_timed_line(head) {
-        Vec::new()
-    } else {
-        lists(head).into_iter().map(to_export).collect()
+    if is_own_record(head) || is_timed_line(head) {
+        return Vec::new();
     }
-}
-
-/// Whether a text is JSON lines that must be sorted before their lines can be joined. `parse` unwraps any others as they come.
-fn is_reversed_output(head: &[u8]) -> bool {
-    let has_indented_text =
-        [&br#""\t"#[..], br#""\u0009"#, br#""  "#].iter().any(|start| memmem::find(head, start).is_some());
-    has_indented_text && has_reversed_trace(&Vec::from_iter(split_lines(head).take(SAMPLE_RECORDS)))
+    lists(head).into_iter().map(to_export).collect()
 }
 
 /// Whether the first of several JSON lines has a time of its own. Its lists are then details of one record.

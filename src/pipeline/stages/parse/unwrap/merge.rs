@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use rustc_hash::FxHashMap;
+use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::super::json::ExtraFields;
 use super::super::origin_hash::origin_hash;
@@ -283,31 +283,28 @@ fn merge_fields(batch: &mut Batch, outer: &mut Row, line: &mut Row, kept_level: 
     let mut of_line = Vec::with_capacity(room);
     of_line.extend_from_slice(batch.record_fields(line));
     let own_count = of_outer.len();
-    let line_count = of_line.len();
 
-    for &field in &of_line {
-        let key = batch.text.stored(field.key);
-        match of_outer[..own_count].iter().find(|other| batch.text.stored(other.key) == key) {
-            None => of_outer.push(field),
-            Some(other) if batch.cell_value(other.value) == batch.cell_value(field.value) => {}
+    let key_of = |field: &RecordField| batch.text.stored(field.key);
+    let outer_values = FxHashMap::from_iter(of_outer.iter().rev().map(|field| (key_of(field), field.value)));
+    let line_keys = FxHashSet::from_iter(of_line.iter().map(key_of));
+    let mut to_rename = Vec::new();
+    for field in &of_line {
+        match outer_values.get(key_of(field)) {
+            None => of_outer.push(*field),
+            Some(value) if batch.cell_value(*value) == batch.cell_value(field.value) => {}
             Some(_) => {
-                let renamed = [b"log_", key].concat();
-                of_outer.push(RecordField {
-                    key: batch.text.push(&renamed).escaped(field.key.is_escaped()),
-                    ..field
-                });
+                to_rename.push(of_outer.len());
+                of_outer.push(*field);
             }
         }
     }
-    for field in &of_outer[..own_count] {
-        if !of_line[..line_count]
-            .iter()
-            .any(|other| batch.text.stored(other.key) == batch.text.stored(field.key))
-        {
-            of_line.push(*field);
-        }
-    }
+    of_line.extend(of_outer[..own_count].iter().filter(|field| !line_keys.contains(key_of(field))));
 
+    for at in to_rename {
+        let key = of_outer[at].key;
+        let renamed = [b"log_", batch.text.stored(key)].concat();
+        of_outer[at].key = batch.text.push(&renamed).escaped(key.is_escaped());
+    }
     set_fields(batch, outer, &of_outer);
     set_fields(batch, line, &of_line);
 }

@@ -1,0 +1,118 @@
+//! Finds an ordinary log whose newest line comes first, and frames it for the sort. `parse` then reads it like any other.
+
+use std::io::{self, BufRead};
+
+use super::pieces::{MAX_RECORD, Piece, PieceSink, VerbatimRows, read_line};
+use crate::base::event::envelope::EnvelopeFields;
+use crate::base::event::time_resolution::{ZoneState, resolve};
+use crate::base::event::{NO_TIME, Nanos, time};
+use crate::base::lexer::short_text::{lossy_str, split_lines};
+use crate::base::lexer::timestamp::{LineTime, parse_time, parse_time_prefix};
+use crate::base::sorting::SharedSort as _;
+use crate::pipeline::grammar::key_aliases::{KeyRole, role};
+use crate::pipeline::sources::shared::envelope::place::{fields, text_of};
+use crate::pipeline::sources::shared::envelope::sampled_form::SampledForm;
+
+/// The lines that decide the order, and the first of them in which a time is sought.
+const SAMPLE_LINES: usize = 200;
+const LEADING_LINES: usize = 4;
+
+/// The most fields of a row whose times are compared.
+const MAX_CANDIDATES: usize = 4;
+
+/// A log in reverse order.
+#[derive(Clone, Debug)]
+pub(super) struct NewestFirst {
+    time: TimePlace,
+    /// Set if its rows are envelopes.
+    form: Option<SampledForm>,
+}
+
+/// Where a row has its time.
+#[derive(Clone, Debug)]
+enum TimePlace {
+    Start,
+    Field(String),
+}
+
+impl TimePlace {
+    /// The places at which a row has a time, the usual ones first.
+    fn all_in(row: &[u8]) -> Vec<TimePlace> {
+        if TimePlace::Start.read(row).is_some() {
+            return vec![TimePlace::Start];
+        }
+        let mut names = fields(row);
+        names.retain(|(_, found)| parse_time(&row[found.range.clone()]).is_some());
+        names.shared_sort_by_key(|(name, _)| !matches!(role(name.as_bytes()), Some(KeyRole::Time(_))));
+        names.into_iter().take(MAX_CANDIDATES).map(|(name, _)| TimePlace::Field(name)).collect()
+    }
+
+    /// A time of day alone shows no order: it falls at every midnight.
+    fn read(&self, row: &[u8]) -> Option<LineTime> {
+        let time = match self {
+            TimePlace::Start => parse_time_prefix(row.strip_prefix(b"[").unwrap_or(row))?.0,
+            TimePlace::Field(name) => parse_time(text_of(row, name)?.as_bytes())?,
+        };
+        (!matches!(time, LineTime::OfDay(_))).then_some(time)
+    }
+
+    fn times_in(&self, rows: &[&[u8]]) -> Vec<Nanos> {
+        let mut state = ZoneState::default();
+        let times = rows.iter().filter_map(|row| self.read(row));
+        times.filter_map(|found| resolve(found, NO_TIME, time::process_start(), None, &mut state).0).collect()
+    }
+}
+
+impl NewestFirst {
+    /// Decides by the first lines. One step back in time is a clock's, or that of two joined logs.
+    pub(super) fn detect(head: &[u8], named: &EnvelopeFields) -> Option<NewestFirst> {
+        let rows = Vec::from_iter(split_lines(head).take(SAMPLE_LINES));
+        let places = match &named.time {
+            Some(name) => vec![TimePlace::Field(name.clone())],
+            None => rows
+                .iter()
+                .take(LEADING_LINES)
+                .map(|row| TimePlace::all_in(row))
+                .find(|all| !all.is_empty())?,
+        };
+
+        for place in places {
+            let times = place.times_in(&rows);
+            let rises = times.windows(2).filter(|pair| pair[0] < pair[1]).count();
+            let falls = times.windows(2).filter(|pair| pair[0] > pair[1]).count();
+            if rises + falls > 0 {
+                let is_reversed = falls > 1 && falls > 3 * rises;
+                return is_reversed
+                    .then(|| NewestFirst { time: place, form: SampledForm::infer(&rows, named) });
+            }
+        }
+        None
+    }
+
+    /// Reads all lines. One without a time belongs to the line before it.
+    pub(super) fn read(&self, input: &mut dyn BufRead, sink: PieceSink<'_>) -> io::Result<()> {
+        let mut text = Vec::new();
+        let mut time = None;
+        let mut row = Vec::new();
+        while read_line(input, &mut row)? {
+            let own = self.time.read(row.trim_ascii_end());
+            if own.is_some() || text.len() > MAX_RECORD {
+                self.send(&text, time, sink)?;
+                text.clear();
+                time = own;
+            }
+            text.append(&mut row);
+            if !text.ends_with(b"\n") {
+                text.push(b'\n');
+            }
+        }
+        self.send(&text, time, sink)
+    }
+
+    fn send(&self, text: &[u8], time: Option<LineTime>, sink: PieceSink<'_>) -> io::Result<()> {
+        let Some(end) = memchr::memchr(b'\n', text) else { return Ok(()) };
+        let first = lossy_str(text[..end].trim_ascii_end());
+        let line = self.form.as_ref().and_then(|form| form.line_of(&first)).unwrap_or_default();
+        sink(Piece::Verbatim(VerbatimRows { text, time, line: &line }))
+    }
+}

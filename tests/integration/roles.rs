@@ -1,0 +1,146 @@
+//! The values of a log show which is its time and its message, under any name and in any form and order of its rows.
+
+use serde_json::{Value, json};
+
+use crate::harness::choices::Choices;
+use crate::harness::{ProcessOutput, mcpp, test_dir, write_file};
+
+fn run_on(text: &str, words: &[&str]) -> ProcessOutput {
+    let dir = test_dir();
+    write_file(dir.path(), "shop.log", text);
+    mcpp(words).args(["--format=json", "shop.log"]).current_dir(dir.path()).output().assert_code(0)
+}
+
+fn to_lines(rows: &[Value]) -> String {
+    rows.iter().map(|row| format!("{row}\n")).collect()
+}
+
+/// The rows as JSON lines, a list, a document and a table.
+fn forms_of(rows: &[Value]) -> [String; 4] {
+    let to_cell = |value: &Value| {
+        let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        format!("\"{}\"", text.replace('"', "\"\""))
+    };
+    let to_row =
+        |row: &Value| Vec::from_iter(row.as_object().unwrap().values().map(to_cell)).join(",") + "\n";
+    let header = Vec::from_iter(rows[0].as_object().unwrap().keys().cloned()).join(",");
+    [
+        to_lines(rows),
+        format!("{:#}", json!(rows)),
+        json!({ "page": { "items": rows } }).to_string(),
+        format!("{header}\n{}", String::from_iter(rows.iter().map(to_row))),
+    ]
+}
+
+fn time(second: usize) -> String {
+    format!("2026-05-04T15:{:02}:{:02}.000000000Z", second / 60, second % 60)
+}
+
+#[test]
+fn time_level_message_and_objects_are_found_in_every_form_and_order() {
+    for seed in 0..6 {
+        let mut choices = Choices(seed << 32);
+        let time_name = choices.pick(&["TimeUTC", "zq", "timestamp"]).to_lowercase();
+        let text_name = choices.pick(&["event_message", "what", "message"]);
+        let expected = Vec::from_iter((0..30).map(|second| {
+            let level = choices.pick(&["INFO", "WARN", "ERROR"]);
+            json!([time(second), level, format!("order {second} has changed"), choices.pick(&[200, 502])])
+        }));
+        let mut rows = Vec::from_iter(expected.iter().map(|one| {
+            let id = 1_000_000_000 + 1_000_000 * choices.below(3000);
+            json!({ "account": id, &time_name: one[0], "level": one[1], text_name: one[2], "http": { "code": one[3] } })
+        }));
+        match seed % 3 {
+            0 => {}
+            1 => rows.reverse(),
+            _ => (1..rows.len()).for_each(|at| rows.swap(at, choices.below(at + 1))),
+        }
+
+        for form in forms_of(&rows) {
+            let events = run_on(&form, &["logs"]).assert_no_stderr().json();
+            let mut found = Vec::from_iter(
+                events
+                    .iter()
+                    .map(|one| json!([one["timestamp"], one["level"], one["message"], one["http"]["code"]])),
+            );
+            if seed % 3 == 2 {
+                found.sort_by_key(Value::to_string);
+            }
+            assert_eq!(found, expected, "{form}");
+        }
+    }
+}
+
+#[test]
+fn a_log_of_requests_has_times_and_no_message() {
+    let to_row = |minute: usize| json!({ "time_local": format!("04/May/2026:15:{minute:02}:00 +0000"), "request": format!("GET /{minute} HTTP/1.1") });
+    let rows = Vec::from_iter((0..9).map(to_row));
+
+    let events = run_on(&to_lines(&rows), &["logs"]).assert_no_stderr().json();
+    assert_eq!(
+        json!([events[8]["timestamp"], events[8]["message"]]),
+        json!([time(480), rows[8].to_string()])
+    );
+}
+
+#[test]
+fn two_running_texts_name_the_flag() {
+    let to_row = |second: usize| json!({ "time": time(second), "level": "error", "what": format!("order {second} failed"), "why": format!("card {second} is void") });
+    let log = to_lines(&Vec::from_iter((0..9).map(to_row)));
+
+    run_on(&log, &["logs"])
+        .assert_stderr_contains("`what` or `why`")
+        .assert_stderr_contains("--message-field");
+    assert_eq!(
+        run_on(&log, &["logs", "--message-field=why"]).assert_no_stderr().messages()[0],
+        "card 0 is void"
+    );
+}
+
+#[test]
+fn a_newest_first_log_gives_the_events_of_the_ordinary_one() {
+    let trace = "Traceback (most recent call last):\n  File \"a.py\", line 1, in b\nKeyError: 'c'";
+    let mut records = Vec::from_iter((0..900).map(|second| format!("{} INFO order {second}", time(second))));
+    records[3] = format!("{} ERROR cannot pay\n{trace}", time(3));
+    let shipped = records.iter().enumerate().flat_map(|(second, record)| {
+        record.lines().map(move |line| json!({ "ts": time(second), "svc": "shop", "line": line }).to_string())
+    });
+    let own = (0..900)
+        .map(|second| json!({ "time": time(second), "level": "info", "msg": "paid", "logger": "api" }));
+
+    for mut rows in [records.clone(), shipped.collect(), own.map(|row| row.to_string()).collect()] {
+        let expected = run_on(&(rows.join("\n") + "\n"), &["logs"]).json();
+        assert_eq!(expected.len(), 900);
+
+        rows.reverse();
+        let log = rows.join("\n");
+        assert_eq!(run_on(&log, &["logs"]).assert_no_stderr().json(), expected);
+        assert_eq!(run_on(&log, &["logs", "--tail=2"]).json(), expected[898..]);
+        assert_eq!(mcpp(["logs", "--format=json", "-"]).stdin(log).output().json(), expected);
+    }
+}
+
+#[test]
+fn streams_that_name_no_server_are_not_joined() {
+    let rows = [
+        ("a1", "Traceback (most recent call last):"),
+        ("b2", "END RequestId: 7"),
+        ("b2", "REPORT RequestId: 7"),
+    ];
+    let events = rows.map(|(stream, text)| {
+        json!({ "logStreamName": format!("2026/05/04/[$LATEST]{stream}"), "timestamp": 1_777_906_800_000_u64, "message": text })
+    });
+
+    let mut found = run_on(&json!({ "events": events }).to_string(), &["logs"]).messages();
+    found.sort();
+    assert_eq!(found, [rows[1].1, rows[2].1, rows[0].1]);
+}
+
+#[test]
+fn a_record_with_very_many_keys_keeps_its_roles() {
+    let mut row = Value::from_iter((0..32_000).map(|number| (format!("a{number}"), json!(number))));
+    row["log"] = json!(format!("{} ERROR cannot pay", time(0)));
+
+    let event = &run_on(&to_lines(&[row]), &["logs"]).json()[0];
+    assert_eq!(json!([event["level"], event["a31999"]]), json!(["ERROR", 31_999]));
+}
