@@ -190,6 +190,8 @@ pub struct Batch {
     pub lead: Option<FileLead>,
     /// The orders of day and month that a sample of the input allows.
     pub date_orders: DateOrders,
+    /// Whether the engine times are a shipper's, which may read a line long after it was written.
+    pub is_shipped: bool,
     /// The scales of levels, as far as `parse` has read the partition.
     pub level_scales: LevelScales,
     /// Prefilter matches in the buffer.
@@ -237,6 +239,7 @@ impl Batch {
             epoch: 0,
             unicode_escapes: true,
             date_orders: DateOrders::ANY,
+            is_shipped: false,
             level_scales: LevelScales::default(),
             hits: PrefilterHits::default(),
             is_tapped: false,
@@ -271,6 +274,7 @@ impl Batch {
         self.keeps_text = false;
         self.parsed_fields.clear();
         self.date_orders = DateOrders::ANY;
+        self.is_shipped = false;
         self.level_scales = LevelScales::default();
         self.hits.clear();
         self.calls.clear();

@@ -8,13 +8,16 @@
 //!   neither is known, the latest candidate before the read time is used.
 //! * The order of day and month follows the engine time, or else the other dates of the log. A guess is reported.
 //! * A timestamp more than a day from the engine time is replaced by it and counted.
+//! * A shipper's time is when it read the line. Any earlier timestamp is plausible, and one line's age shows no offset.
 //! * A whole-second timestamp is replaced by the engine time if that is in the same second, which preserves the order
 //!   relative to lines without timestamps. If the engine time is just after that second, the end of the second is used.
+
+use std::sync::LazyLock;
 
 use chrono::{DateTime, Datelike, LocalResult, Offset, TimeZone};
 use serde::{Deserialize, Serialize};
 
-use crate::base::event::{Batch, DAY, MINUTE, NO_TIME, Nanos, Row, SECOND};
+use crate::base::event::{Batch, DAY, MINUTE, NO_TIME, Nanos, OutputStream, Row, SECOND};
 use crate::base::lexer::date_order::DateOrders;
 use crate::base::lexer::timestamp::{LineTime, NumericDate, midnight};
 use crate::base::lexer::zone_name;
@@ -46,6 +49,12 @@ const MAX_READ_SKEW: Nanos = QUARTER;
 /// Number of leading bytes searched for a line's timestamp.
 const HEADER_BYTES: usize = 80;
 
+/// 2001-01-01. An earlier time in a shipper's backlog is from a clock that was never set.
+const EARLIEST_SHIPPED: Nanos = 978_307_200 * SECOND;
+
+/// The zone of this machine.
+pub static LOCAL_ZONE: LazyLock<DefaultZone> = LazyLock::new(DefaultZone::local);
+
 /// Zone and date information inferred from a stream's timestamps.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ZoneState {
@@ -72,6 +81,12 @@ pub struct ZoneState {
     /// Whether the times with and without a zone agree, in a log that has no other clock.
     #[serde(skip)]
     pub zone_use: ZoneUse,
+    /// The stream's engine times only say when a shipper read its lines.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_shipped: bool,
+    /// A smaller offset that a shipper's latest lines all indicate, and the shipper's time of the first of them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub smaller_offset: Option<(i16, Nanos)>,
 }
 
 /// Where the last time of a stream has its zone from.
@@ -89,6 +104,17 @@ pub enum ZoneUse {
 }
 
 impl ZoneState {
+    /// Takes over what the source knows about the times of a row. The stream keeps it for a record that a flush ends.
+    #[inline]
+    pub fn adopt(&mut self, batch: &Batch, row: &Row) {
+        if batch.is_shipped {
+            // A shipper passes on the container engine's time together with the stream.
+            let origin = batch.origins.get(usize::from(row.origin));
+            let has_container = origin.is_some_and(|shared| shared.origin.container.is_some());
+            self.is_shipped = !has_container || row.stream == OutputStream::None;
+        }
+    }
+
     /// Notes the kind of the time that follows `last`.
     #[inline]
     fn note_zone_use(&mut self, now: ZoneUse, time: Nanos) {
@@ -112,6 +138,8 @@ impl Default for ZoneState {
             date_orders: DateOrders::ANY,
             guessed_order: false,
             zone_use: ZoneUse::Unknown,
+            is_shipped: false,
+            smaller_offset: None,
         }
     }
 }
@@ -243,6 +271,7 @@ pub fn set_time(
 ) -> bool {
     zone_state.warm = true;
     let Some(time) = time else { return true };
+    zone_state.adopt(batch, row);
     let is_partial = match time {
         LineTime::Known(_) | LineTime::Local(_) => false,
         LineTime::Unordered(..) => !zone_state.date_orders.is_decided(),
@@ -304,7 +333,10 @@ pub fn resolve(
         return (Some(found), false);
     }
     if (found.saturating_sub(engine)).saturating_abs() > DAY {
-        return (Some(engine), true);
+        let is_backlog = state.is_shipped && (EARLIEST_SHIPPED..engine).contains(&found);
+        if !is_backlog {
+            return (Some(engine), true);
+        }
     }
     state.last = found;
     (Some(found), false)
@@ -395,16 +427,54 @@ fn to_utc(local: Nanos, engine: Nanos, zone: Option<DefaultZone>, state: &mut Zo
     match zone {
         Some(zone) => zone.to_utc(local, engine),
         None if engine == NO_TIME => local,
+        None if state.is_shipped => {
+            local.saturating_sub(i64::from(shipped_offset(local, engine, state)) * QUARTER)
+        }
         None => local.saturating_sub(i64::from(infer_offset(local.saturating_sub(engine), state)) * QUARTER),
     }
+}
+
+/// The UTC offsets in quarter hours, from west to east.
+fn offsets_in_use() -> impl Iterator<Item = i16> {
+    (-48_i16..=56).filter(|offset| *offset % 4 == 0 || FRACTIONAL_OFFSETS.contains(offset))
+}
+
+/// Infers the UTC offset, in quarter hours, of a timestamp that a shipper read at `read`.
+///
+/// A line that is five hours old looks like a prompt one from UTC-5. A backlog passes through that age, whereas the lines
+/// from that zone stay at it. So a smaller offset counts once it has lasted, or if it is this machine's
+/// at the first line or at the end of daylight saving.
+#[inline(never)]
+fn shipped_offset(local: Nanos, read: Nanos, state: &mut ZoneState) -> i16 {
+    let ahead = local.saturating_sub(read);
+    let late = |offset: i16| (i64::from(offset) * QUARTER).saturating_sub(ahead);
+    let known = state.offset.unwrap_or(0);
+    let candidate = state.smaller_offset.take();
+    // No delay puts a line in the future.
+    if late(known) < -MAX_SKEW {
+        return infer_offset(ahead, state);
+    }
+
+    state.other = (0, 0);
+    let is_prompt = |offset: &i16| (-SECOND..MAX_INFERENCE_DELAY).contains(&late(*offset));
+    let Some(offset) = offsets_in_use().find(is_prompt) else { return known };
+    let since = candidate.filter(|(earlier, _)| *earlier == offset).map_or(read, |(_, since)| since);
+    let has_lasted = read.saturating_sub(since) >= 2 * MAX_INFERENCE_DELAY;
+    let may_be_local = state.last == NO_TIME || (known != 0 && offset != 0 && offset == known - DST_SHIFT);
+    let is_local =
+        may_be_local && LOCAL_ZONE.to_local(read).saturating_sub(read) == i64::from(offset) * QUARTER;
+    if offset == known || has_lasted || is_local {
+        state.offset = Some(offset);
+        return offset;
+    }
+    state.smaller_offset = Some((offset, since));
+    known
 }
 
 /// Infers the UTC offset, in quarter hours, of a timestamp that is `ahead` of the engine time.
 fn infer_offset(ahead: Nanos, state: &mut ZoneState) -> i16 {
     let late = |offset: i16| (i64::from(offset) * QUARTER).saturating_sub(ahead);
-    let least = |late_by: Nanos| {
-        (-48..=56).find(|&o| (o % 4 == 0 || FRACTIONAL_OFFSETS.contains(&o)) && late(o) >= late_by)
-    };
+    let least = |late_by: Nanos| offsets_in_use().find(|&offset| late(offset) >= late_by);
     // Some programs round the second up.
     if let Some(known) = state.offset.filter(|&known| late(known) >= -SECOND) {
         let summer_ended = (-SECOND..MAX_INFERENCE_DELAY).contains(&late(known - DST_SHIFT));

@@ -191,6 +191,10 @@ impl Beats {
 }
 
 impl StreamProtocol for Beats {
+    fn is_shipper(&self) -> bool {
+        true
+    }
+
     fn receive<'a>(&'a self, connection: &'a mut Connection<'_>) -> BoxFuture<'a, Result<(), Refusal>> {
         Box::pin(async move {
             connection.expects_acks = true;

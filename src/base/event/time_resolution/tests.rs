@@ -186,3 +186,30 @@ fn zones_are_read_and_used() {
         assert_eq!(DefaultZone::parse(bad), None, "{bad}");
     }
 }
+
+#[test]
+fn a_shippers_backlog_keeps_its_times() {
+    let mut clock = ZoneState { is_shipped: true, ..ZoneState::default() };
+    // Every whole hour of age looks like a zone.
+    for step in (0..3 * 24 * 360_i64).rev() {
+        let written = ENGINE - step * 10 * SECOND;
+        for time in [LineTime::Local(written), LineTime::Known(written)] {
+            assert_eq!(at(time, ENGINE, &mut clock), (Some(written), false), "{time:?}");
+        }
+    }
+    for implausible in [HOUR, ENGINE + 2 * DAY] {
+        assert_eq!(at(LineTime::Known(implausible), ENGINE, &mut clock), (Some(ENGINE), true));
+    }
+}
+
+#[test]
+fn a_shippers_prompt_lines_show_their_zone_within_a_minute() {
+    for offset in [-8 * HOUR, 0, 2 * HOUR] {
+        let mut clock = ZoneState { is_shipped: true, ..ZoneState::default() };
+        for second in 0..120_i64 {
+            let written = ENGINE + second * SECOND;
+            let found = at(LineTime::Local(written + offset), written + SECOND, &mut clock);
+            assert!(second < 60 || found == (Some(written), false), "{offset} {second}");
+        }
+    }
+}

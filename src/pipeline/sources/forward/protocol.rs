@@ -28,6 +28,10 @@ impl Framing for Framer {
 }
 
 impl StreamProtocol for Forward {
+    fn is_shipper(&self) -> bool {
+        true
+    }
+
     fn receive<'a>(&'a self, connection: &'a mut Connection<'_>) -> BoxFuture<'a, Result<(), Refusal>> {
         Box::pin(async move {
             if let Some(key) = &*self.shared_key.current() {

@@ -275,6 +275,7 @@ impl<'a> MultilineBatch<'a> {
         let given = self.parse.date_order.unwrap_or(self.batch.date_orders);
         let orders = &mut self.state.slots[slot].zone_state.date_orders;
         *orders = orders.common(given).unwrap_or(given);
+        self.state.slots[slot].zone_state.adopt(self.batch, row);
         while self.scratch.open.len() <= slot {
             self.scratch.open.push(OpenRecord::default());
         }

@@ -207,6 +207,18 @@ impl Decoder for RelayedDecoder {
     }
 }
 
+/// Decodes the [`Lines`] of a shipper, whose times say when it read them.
+pub(crate) struct ShippedDecoder;
+
+impl Decoder for ShippedDecoder {
+    type State = CurrentOrigin;
+
+    fn decode(&self, state: &mut CurrentOrigin, batch: &mut Batch, seq: u64) -> u64 {
+        batch.is_shipped = true;
+        Decoder::decode(&RelayedDecoder, state, batch, seq)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -14,7 +14,7 @@ use super::connection::{Connection, DRAIN_TIME, Shared, Stream};
 use super::intake::Intake;
 use super::listener::{Listener, has_queue};
 use super::refusal::Refusal;
-use super::relayed_lines::RelayedDecoder;
+use super::relayed_lines::{RelayedDecoder, ShippedDecoder};
 use crate::base::event::{BoxFuture, Identity, PartitionId, Schema};
 use crate::base::net::http_server::{ACCEPT_RETRY_DELAY, connection_limit, stopped, tune};
 use crate::pipeline::sources::shared::{
@@ -34,6 +34,11 @@ const MAX_LARGE_MESSAGES: usize = 4;
 pub(crate) trait StreamProtocol: Send + Sync {
     /// Converts a client's messages until it leaves. An error ends the connection with a warning.
     fn receive<'a>(&'a self, connection: &'a mut Connection<'_>) -> BoxFuture<'a, Result<(), Refusal>>;
+
+    /// Whether the clients read their lines from logs, and send the time of reading.
+    fn is_shipper(&self) -> bool {
+        false
+    }
 }
 
 /// A listening source.
@@ -80,12 +85,16 @@ impl StreamServer {
     /// Prepares the partitions.
     pub fn to_shared(&self, sender: SourceSender, shutdown: Shutdown) -> Arc<Shared> {
         let kind = self.kind;
+        let is_shipper = self.protocol.is_shipper();
         let name = format!("{kind} {}", self.listener.name);
         let describe = move |slot| -> (_, Arc<dyn DynDecoder>) {
             let key = format!("{kind}/{slot}");
             let name = name.clone();
             let partition =
                 PartitionId { key, name, path: None, identity: Identity::Stream, origin: Arc::default() };
+            if is_shipper {
+                return (partition, Arc::new(ShippedDecoder));
+            }
             (partition, Arc::new(RelayedDecoder))
         };
 
