@@ -13,6 +13,7 @@ pub mod flags;
 pub mod id;
 pub mod json;
 pub mod key_path;
+pub mod log_zone;
 pub mod observed;
 mod output_stream;
 pub mod partition;

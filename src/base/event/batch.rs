@@ -17,6 +17,7 @@ use super::file_offset::FileOffset;
 use super::flags::RowFlags;
 use super::json;
 use super::level::Level;
+use super::log_zone::LogZone;
 use super::output_stream::OutputStream;
 use super::partition::{Origin, PartitionId, SharedOrigin};
 use super::pattern_cache::PatternCache;
@@ -192,6 +193,8 @@ pub struct Batch {
     pub date_orders: DateOrders,
     /// Whether the engine times are a shipper's, which may read a line long after it was written.
     pub is_shipped: bool,
+    /// The zone of the times that have none, in lines without an engine time.
+    pub log_zone: LogZone,
     /// The scales of levels, as far as `parse` has read the partition.
     pub level_scales: LevelScales,
     /// Prefilter matches in the buffer.
@@ -240,6 +243,7 @@ impl Batch {
             unicode_escapes: true,
             date_orders: DateOrders::ANY,
             is_shipped: false,
+            log_zone: LogZone::Unknown,
             level_scales: LevelScales::default(),
             hits: PrefilterHits::default(),
             is_tapped: false,
@@ -275,6 +279,7 @@ impl Batch {
         self.parsed_fields.clear();
         self.date_orders = DateOrders::ANY;
         self.is_shipped = false;
+        self.log_zone = LogZone::Unknown;
         self.level_scales = LevelScales::default();
         self.hits.clear();
         self.calls.clear();

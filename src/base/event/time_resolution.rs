@@ -4,6 +4,7 @@
 //! * A zoneless timestamp uses the `timezone:` setting, or else UTC or the offset inferred from lines that arrive
 //!   promptly. The offset is remembered because a server may buffer its output for hours. It is discarded if it would
 //!   put a line in the future.
+//! * Without an engine time, it uses the setting or else the [`LogZone`] that the decoder has found.
 //! * A missing year or date is chosen to be nearest to the engine time, or else to the stream's last full timestamp. If
 //!   neither is known, the latest candidate before the read time is used.
 //! * The order of day and month follows the engine time, or else the other dates of the log. A guess is reported.
@@ -17,6 +18,7 @@ use std::sync::LazyLock;
 use chrono::{DateTime, Datelike, LocalResult, Offset, TimeZone};
 use serde::{Deserialize, Serialize};
 
+use crate::base::event::log_zone::LogZone;
 use crate::base::event::{Batch, DAY, MINUTE, NO_TIME, Nanos, OutputStream, Row, SECOND};
 use crate::base::lexer::date_order::DateOrders;
 use crate::base::lexer::timestamp::{LineTime, NumericDate, midnight};
@@ -87,6 +89,20 @@ pub struct ZoneState {
     /// A smaller offset that a shipper's latest lines all indicate, and the shipper's time of the first of them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub smaller_offset: Option<(i16, Nanos)>,
+    /// The zone of the log, for lines without an engine time.
+    #[serde(default, skip_serializing_if = "LogZone::is_unknown")]
+    pub log_zone: LogZone,
+    /// A time was taken for UTC although no zone fits the log.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub guessed_zone: bool,
+}
+
+impl LogZone {
+    /// The zone in which to read the times, unless that is UTC.
+    #[inline]
+    pub fn to_zone(self) -> Option<DefaultZone> {
+        if self == LogZone::Local { Some(*LOCAL_ZONE) } else { None }
+    }
 }
 
 /// Where the last time of a stream has its zone from.
@@ -107,6 +123,9 @@ impl ZoneState {
     /// Takes over what the source knows about the times of a row. The stream keeps it for a record that a flush ends.
     #[inline]
     pub fn adopt(&mut self, batch: &Batch, row: &Row) {
+        if !batch.log_zone.is_unknown() {
+            self.log_zone = batch.log_zone;
+        }
         if batch.is_shipped {
             // A shipper passes on the container engine's time together with the stream.
             let origin = batch.origins.get(usize::from(row.origin));
@@ -140,6 +159,8 @@ impl Default for ZoneState {
             zone_use: ZoneUse::Unknown,
             is_shipped: false,
             smaller_offset: None,
+            log_zone: LogZone::Unknown,
+            guessed_zone: false,
         }
     }
 }
@@ -306,6 +327,7 @@ pub fn resolve(
     state.warm = true;
     let is_complete = matches!(time, LineTime::Known(_) | LineTime::Local(_) | LineTime::Unordered(..));
     state.partial |= !is_complete;
+    let zone = if engine == NO_TIME && zone.is_none() { state.log_zone.to_zone() } else { zone };
     let found = match time {
         LineTime::Known(t) => Some(t),
         LineTime::Local(local) => Some(to_utc(local, engine, zone, state)),
@@ -426,7 +448,10 @@ fn reference(
 fn to_utc(local: Nanos, engine: Nanos, zone: Option<DefaultZone>, state: &mut ZoneState) -> Nanos {
     match zone {
         Some(zone) => zone.to_utc(local, engine),
-        None if engine == NO_TIME => local,
+        None if engine == NO_TIME => {
+            state.guessed_zone |= state.log_zone == LogZone::Neither;
+            local
+        }
         None if state.is_shipped => {
             local.saturating_sub(i64::from(shipped_offset(local, engine, state)) * QUARTER)
         }

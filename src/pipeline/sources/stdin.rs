@@ -20,6 +20,7 @@ use xxhash_rust::xxh3::xxh3_128;
 
 use crate::base::config::units::Size;
 use crate::base::config::{Diags, Settings};
+use crate::base::event::log_zone::LogZone;
 use crate::base::event::unix_now;
 use crate::base::event::{BoxFuture, FlushReason, Identity, Origin, PartitionId, Schema, SharedOrigin};
 use crate::base::lexer::date_order::DateOrders;
@@ -378,9 +379,9 @@ impl Stdin {
         };
         let decoder = match self.verbatim {
             true => sniff(head).verbatim_decoder(self.max_line_bytes),
-            false => {
-                sniff(head).sampling_decoder(self.max_line_bytes, || sample_dates(head, DateOrders::ANY))
-            }
+            false => sniff(head).sampling_decoder(self.max_line_bytes, Some(LogZone::Unknown), || {
+                sample_dates(head, DateOrders::ANY)
+            }),
         };
         // The reader has decoded the stream.
         let decoder = with_encoding(decoder, sniff(head), TextEncoding::default());

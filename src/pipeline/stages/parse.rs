@@ -327,11 +327,19 @@ impl Parse {
             state.slots.iter().any(|slot| slot.zone_state.zone_use == ZoneUse::Contradicted)
         };
         let had_mixed = mixes_zones(state);
+        let lacks_zone = |state: &ParseState| state.slots.iter().any(|slot| slot.zone_state.guessed_zone);
+        let had_lacked_zone = lacks_zone(state);
         f(MultilineBatch::new(self, state, batch, &mut scratch, now));
         if !had_guessed && has_guessed(state) {
             tracing::warn!(
                 log = %batch.partition.name,
                 "dates are ambiguous, so day and month may be swapped; set `--date-order` or `date_order:` to dmy, mdy or ymd"
+            );
+        }
+        if !had_lacked_zone && lacks_zone(state) {
+            tracing::warn!(
+                log = %batch.partition.name,
+                "times without a zone are read as UTC, because nothing shows that they are local; set `--timezone` or `timezone:`"
             );
         }
         if !had_mixed && mixes_zones(state) {

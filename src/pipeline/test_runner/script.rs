@@ -108,8 +108,8 @@ impl Script {
         let known = self.logs.iter().position(|log| log.source == source && log.origin == origin);
         let log = known.unwrap_or_else(|| {
             let framing = if is_container { Framing::Docker } else { sniff(&bytes) };
-            let decoder =
-                framing.sampling_decoder(line_limit(&settings), || sample_dates(&bytes, DateOrders::ANY));
+            let decoder = framing
+                .sampling_decoder(line_limit(&settings), None, || sample_dates(&bytes, DateOrders::ANY));
             self.logs.push(ScriptedLog { source, origin, decoder });
             self.logs.len() - 1
         });

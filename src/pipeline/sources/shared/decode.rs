@@ -5,7 +5,8 @@
 //! * A line that does not match its framing is kept as text and counted.
 //! * Framing is detected from content ([`sniff`]), never from a file name.
 //! * A record over the length limit is truncated, whether or not its end was read.
-//! * Decoding depends only on the bytes and the state, never on batch boundaries.
+//! * Decoding depends only on the bytes and the state, never on batch boundaries. Only the search for a log's zone
+//!   also uses the read times.
 
 mod client_log;
 mod container_log_state;
@@ -26,6 +27,7 @@ mod stream_positions;
 #[cfg(any(test, feature = "faults"))]
 pub mod testing;
 mod unwrapped;
+mod zone_sample;
 
 pub(crate) use crate::base::event::template_of;
 pub use container_log_state::ContainerLogState;
@@ -45,6 +47,7 @@ pub(crate) use row_edit::edit_rows;
 pub use since::drop_before;
 pub use stream_positions::{StreamPositions, first_after, read_line};
 pub(crate) use unwrapped::UnwrappedPrefix;
+pub(crate) use zone_sample::{rival_zone, sample_zone};
 
 use crate::base::event::{
     Batch, EventKey, FileOffset, Identity, NO_TIME, Nanos, OutputStream, Row, RowFlags, Span, Text,

@@ -62,8 +62,8 @@ pub struct ParseOptions {
     /// With `field`: store the result as one object under this name, or with `record` as the record's own fields.
     /// Default: merge it into the event, including time, level and message.
     pub into: Option<String>,
-    /// Time zone for timestamps without one: `UTC`, `Local`, `+02:00` or a name such as `Europe/Berlin`. Default: `UTC`, unless
-    /// the container engine's timestamps indicate another offset.
+    /// Time zone for timestamps without one: `UTC`, `Local`, `+02:00` or a name such as `Europe/Berlin`. Default: the offset
+    /// that the container engine's timestamps indicate, or local time if that makes the log's last line recent, or else `UTC`.
     pub timezone: Option<String>,
     /// Order of the parts of a date such as `03/04/2026`. Default: the order that the log's other dates show.
     pub date_order: Option<DateOrder>,

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::prefix::PrefixLayout;
 use super::{Cri, JsonFile, LineDecoder, cri, json_file};
+use crate::base::event::log_zone::LogZone;
 use crate::base::event::time::TimeReader;
 use crate::base::lexer::date_order::DateOrders;
 use crate::base::lexer::encoding::without_mark;
@@ -31,19 +32,21 @@ pub enum Framing {
 impl Framing {
     /// Creates the decoder for this framing, which truncates records to `max_len` bytes.
     pub fn decoder(self, max_len: usize) -> Arc<dyn DynDecoder> {
-        self.sampling_decoder(max_len, || DateOrders::ANY)
+        self.sampling_decoder(max_len, None, || DateOrders::ANY)
     }
 
     /// Like [`Framing::decoder`]. Calls `sample` for plain lines, whose dates have no engine time to compare with.
+    /// The search for their zone starts from `zone`; there is none without it.
     pub fn sampling_decoder(
         self,
         max_len: usize,
+        zone: Option<LogZone>,
         sample: impl FnOnce() -> DateOrders,
     ) -> Arc<dyn DynDecoder> {
         match self {
             Framing::Docker => Arc::new(JsonFile::new(max_len)),
             Framing::Cri => Arc::new(Cri::new(max_len)),
-            Framing::Lines(layout) => Arc::new(LineDecoder::new(layout, max_len).with_date_orders(sample())),
+            Framing::Lines(layout) => Arc::new(LineDecoder::new(layout, max_len).with_sample(sample(), zone)),
         }
     }
 

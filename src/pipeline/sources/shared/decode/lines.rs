@@ -16,8 +16,10 @@ use serde_json::{Value, json};
 
 use super::json_file::SPLIT_LEN;
 use super::prefix::{LinePrefix, PrefixLayout, PrefixNaming, owner_of_pod, service_of_task};
+use super::zone_sample::{ZoneSearch, rival_zone};
 use super::{UnwrappedPrefix, client_log, template_of};
 use super::{file_offset, restore_text, row, take_text, truncated_len};
+use crate::base::event::log_zone::LogZone;
 use crate::base::event::time::TimeReader;
 use crate::base::event::{
     Batch, EventKey, FileLead, Identity, NO_TIME, Nanos, Origin, OutputStream, Row, RowFlags, SharedOrigin,
@@ -48,12 +50,20 @@ pub struct LineDecoder {
     /// Number of initial lines checked for a prefix if `layout` has none.
     detect_lines: u64,
     date_orders: DateOrders,
+    /// The zone that a sample of the input shows; `None` if the decoder looks for no zone.
+    sampled_zone: Option<LogZone>,
 }
 
 impl LineDecoder {
     /// Creates a decoder for the given prefix layout that truncates records to `max_len` bytes.
     pub fn new(layout: PrefixLayout, max_len: usize) -> LineDecoder {
-        LineDecoder { layout, max_len, detect_lines: DETECT_LINES, date_orders: DateOrders::ANY }
+        LineDecoder {
+            layout,
+            max_len,
+            detect_lines: DETECT_LINES,
+            date_orders: DateOrders::ANY,
+            sampled_zone: None,
+        }
     }
 
     /// Creates a decoder without prefix detection.
@@ -63,12 +73,13 @@ impl LineDecoder {
             max_len,
             detect_lines: 0,
             date_orders: DateOrders::ANY,
+            sampled_zone: None,
         }
     }
 
-    /// Passes the date orders of a sample of the input to every batch.
-    pub fn with_date_orders(self, date_orders: DateOrders) -> LineDecoder {
-        LineDecoder { date_orders, ..self }
+    /// Passes the findings from a sample of the input to every batch.
+    pub fn with_sample(self, date_orders: DateOrders, sampled_zone: Option<LogZone>) -> LineDecoder {
+        LineDecoder { date_orders, sampled_zone, ..self }
     }
 }
 
@@ -77,6 +88,7 @@ impl LineDecoder {
 pub struct LineState {
     clock: TimeReader,
     last_time: Nanos,
+    zone_search: ZoneSearch,
     /// The layout detected while decoding, if sniffing found none.
     detected: PrefixLayout,
     /// Start of the last line checked for a prefix, if it may start with a name. In a client's log, the last header with one.
@@ -103,6 +115,7 @@ impl LineState {
         LineState {
             clock: TimeReader::default(),
             last_time,
+            zone_search: ZoneSearch::default(),
             detected,
             previous_line: if previous_line.is_empty() { Arc::default() } else { previous_line.into() },
             names: None,
@@ -135,6 +148,9 @@ impl Decoder for LineDecoder {
         batch.date_orders = self.date_orders;
         let text = take_text(batch);
         let buf = text.buf();
+        if let (Some(sampled), Some(local)) = (self.sampled_zone, rival_zone()) {
+            batch.log_zone = state.zone_search.advance(sampled, buf, batch.read_at, local);
+        }
         let is_detected = self.layout == PrefixLayout::default() && self.detect_lines > 0;
         let mut layout = if is_detected { state.detected } else { self.layout };
         let first_row = batch.rows.len();
@@ -351,7 +367,12 @@ impl StageState for LineState {
 
     fn save(&self) -> Value {
         let before = String::from_utf8_lossy(&self.previous_line);
-        json!({ "version": 1, "last": self.last_time, "shown": self.detected, "before": before })
+        let mut saved =
+            json!({ "version": 1, "last": self.last_time, "shown": self.detected, "before": before });
+        if !self.zone_search.zone.is_unknown() {
+            saved["zone"] = json!(self.zone_search.zone);
+        }
+        saved
     }
 
     fn restore(saved: &Value) -> Result<LineState, String> {
@@ -360,7 +381,10 @@ impl StageState for LineState {
         }
         let last = saved["last"].as_i64().ok_or("invalid decoder state")?;
         let detected = PrefixLayout::deserialize(&saved["shown"]).unwrap_or_default();
-        Ok(LineState::new(last, detected, saved["before"].as_str().unwrap_or_default().as_bytes()))
+        let mut state =
+            LineState::new(last, detected, saved["before"].as_str().unwrap_or_default().as_bytes());
+        state.zone_search.zone = LogZone::deserialize(&saved["zone"]).unwrap_or_default();
+        Ok(state)
     }
 }
 

@@ -13,6 +13,7 @@ use super::joined_log::JoinedLog;
 use super::open_file::SNIFF_BYTES;
 use super::text_file::TextFile;
 use super::unwritten_zeros;
+use crate::base::event::log_zone::LogZone;
 use crate::base::event::{Identity, NO_TIME, Nanos};
 use crate::base::lexer::date_order::DateOrders;
 use crate::base::telemetry::{Progress, TimeExtent};
@@ -42,20 +43,21 @@ const MAX_PARSED_SHARE: u64 = 4;
 pub(super) struct LogFormat {
     pub framing: Framing,
     date_orders: DateOrders,
+    zone: LogZone,
     pub max_len: usize,
 }
 
 impl LogFormat {
     /// Returns `None` if the log that starts with this file can be decoded only from its start.
-    pub fn detect(first: &mut TextFile, max_len: usize) -> Option<LogFormat> {
+    pub fn detect(first: &mut TextFile, zone: LogZone, max_len: usize) -> Option<LogFormat> {
         let head = unwritten_zeros::head(first, SNIFF_BYTES).ok().filter(|head| !head.is_empty())?;
         let framing = sniff(&head);
         let is_late = framing == Framing::Lines(PrefixLayout::default()) && has_late_prefix(&head);
-        (!is_late).then(|| LogFormat { framing, date_orders: date_orders(Some(first)), max_len })
+        (!is_late).then(|| LogFormat { framing, date_orders: date_orders(Some(first)), zone, max_len })
     }
 
     pub fn decoder(self) -> Arc<dyn DynDecoder> {
-        self.framing.sampling_decoder(self.max_len, || self.date_orders)
+        self.framing.sampling_decoder(self.max_len, Some(self.zone), || self.date_orders)
     }
 
     /// The margin that holds any record.

@@ -26,7 +26,7 @@ use tokio::runtime::Handle;
 
 use super::FINGERPRINT_LEN;
 use super::clock::Clock;
-use super::date_probes::date_orders;
+use super::date_probes::{date_orders, log_zone};
 use super::file_owners::{Claim, FileOwners, renamed_key};
 use super::file_position::{FileId, FilePosition, Fingerprint, has_time};
 use super::file_target::{FileTarget, ReadOptions};
@@ -39,6 +39,7 @@ use super::run_boundaries::RunBoundary;
 use super::seek_record::position_after;
 use super::text_file::TextFile;
 use super::{rotated_files, unwritten_zeros};
+use crate::base::event::log_zone::LogZone;
 use crate::base::event::{FlushReason, Identity, NO_TIME, Nanos, PartitionId, SECOND, nanos};
 use crate::base::telemetry::failpoint;
 use crate::pipeline::checkpoint::machine_id::machine_id;
@@ -1120,6 +1121,16 @@ impl Tail {
         }
     }
 
+    /// The zone that the log's last lines show, whichever of its files is read first.
+    fn sample_zone(&self, cx: &TailContext<'_>) -> LogZone {
+        let newest = &*self.target.path;
+        let pending = self.files.iter().rev().map(|file| file.path.as_path());
+        let open = self.state.open().map(|open| open.path.as_path());
+        let mut paths = vec![newest];
+        paths.extend(pending.chain(open).filter(|path| *path != newest));
+        log_zone(&paths, &cx.known_paths)
+    }
+
     /// Opens the partition if it is unopened and its framing is known.
     fn open_partition(&mut self, cx: &TailContext<'_>) {
         let (PartitionState::Unopened(opening), Some(format)) = (&mut self.partition, self.format) else {
@@ -1135,9 +1146,11 @@ impl Tail {
             origin: self.target.origin.clone(),
         };
         let start = self.state.open().map_or(Value::Null, |open| open.position.to_json());
+        let zone =
+            if cx.options.verbatim || format.has_engine_time() { None } else { Some(self.sample_zone(cx)) };
         let decoder = match cx.options.verbatim {
             true => format.verbatim_decoder(cx.max_len),
-            false => format.sampling_decoder(cx.max_len, || {
+            false => format.sampling_decoder(cx.max_len, zone, || {
                 date_orders(self.state.open_mut().map(|open| &mut open.file))
             }),
         };

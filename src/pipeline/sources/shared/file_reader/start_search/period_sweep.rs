@@ -88,7 +88,7 @@ impl<'a> PeriodSweep<'a> {
         let times = if self.search.format.framing.has_engine_time() {
             engine_times(lines, self.search.format)?
         } else if self.layout.is_none() {
-            raw_time_bounds(lines, self.search.limit.zone)?
+            raw_time_bounds(lines, self.search.limit.zone.or(self.search.format.zone.to_zone()))?
         } else {
             // An envelope may have its line in an encoding.
             return None;

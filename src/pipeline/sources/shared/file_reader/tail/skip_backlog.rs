@@ -33,7 +33,7 @@ impl Tail {
         }
 
         let (mut first, ..) = log.open_at(0)?;
-        let format = LogFormat::detect(&mut first, cx.max_len)?;
+        let format = LogFormat::detect(&mut first, self.sample_zone(cx), cx.max_len)?;
         let naming = match format.framing {
             Framing::Lines(PrefixLayout { naming, .. }) => naming,
             Framing::Docker | Framing::Cri => PrefixNaming::None,
