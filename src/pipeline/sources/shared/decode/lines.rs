@@ -11,6 +11,7 @@
 use std::sync::Arc;
 
 use memchr::memchr;
+use rustc_hash::FxHashMap;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -30,8 +31,11 @@ use crate::base::lexer::encoding::without_mark;
 use crate::mcp::desktop::DesktopClient;
 use crate::pipeline::sources::shared::Decoder;
 
-/// Maximum number of names whose rendered origin is cached. Further names are rendered again on each use.
+/// Maximum number of names whose rendered origin is cached. Further names are rendered again for each batch.
 const MAX_CACHED_NAMES: usize = 1024;
+
+/// The size of that cache from which it takes no origin with an envelope.
+const MAX_CACHED_ENVELOPES: usize = 16;
 
 /// Number of initial lines checked for a prefix.
 const DETECT_LINES: u64 = 100;
@@ -93,15 +97,21 @@ pub struct LineState {
     detected: PrefixLayout,
     /// Start of the last line checked for a prefix, if it may start with a name. In a client's log, the last header with one.
     previous_line: Arc<[u8]>,
-    /// Cache of origins by name and container.
-    names: Option<Arc<Vec<PrefixName>>>,
+    /// Cache of origins by [`BatchNames::key`].
+    names: Option<Arc<OriginCache>>,
 }
 
-#[derive(Clone, Debug)]
-struct PrefixName {
-    name: Box<[u8]>,
-    container: Box<[u8]>,
-    origin: Arc<SharedOrigin>,
+type OriginCache = FxHashMap<Arc<[u8]>, Arc<SharedOrigin>>;
+
+/// The names that have an origin in one batch.
+#[derive(Default)]
+struct BatchNames {
+    /// The last line's name and container, with a line break between them.
+    key: Vec<u8>,
+    /// The index of that line's origin.
+    last: u16,
+    /// The index of each key's origin.
+    indexes: FxHashMap<Arc<[u8]>, u16>,
 }
 
 impl Default for LineState {
@@ -154,6 +164,7 @@ impl Decoder for LineDecoder {
         let is_detected = self.layout == PrefixLayout::default() && self.detect_lines > 0;
         let mut layout = if is_detected { state.detected } else { self.layout };
         let first_row = batch.rows.len();
+        let mut names = BatchNames::default();
         let mut at = 0;
         while at < buf.len() {
             let end = memchr(b'\n', &buf[at..]).map_or(buf.len(), |length| at + length);
@@ -181,7 +192,7 @@ impl Decoder for LineDecoder {
                 layout = state.detect_layout(&line[..length]);
             }
             if let PrefixNaming::Client(client) = layout.naming {
-                seq = push_client_rows(client, state, batch, (at, &line[..length]), flags, seq);
+                seq = push_client_rows(client, state, &mut names, batch, (at, &line[..length]), flags, seq);
                 at = end + 1;
                 continue;
             }
@@ -189,7 +200,7 @@ impl Decoder for LineDecoder {
                 match layout.parse(&line[..length], &mut state.clock) {
                     Some(prefix) => {
                         (from, stream) = (prefix.text_start.min(length), prefix.stream);
-                        origin = origin_of(layout.naming, state, batch, &prefix);
+                        origin = origin_of(layout.naming, state, &mut names, batch, &prefix);
                         if prefix.time != NO_TIME {
                             state.last_time = prefix.time;
                         }
@@ -237,6 +248,7 @@ fn hash_positions(rows: &mut [Row], buf: &[u8], offset: u64, mut lead: FileLead)
 fn push_client_rows(
     client: DesktopClient,
     state: &mut LineState,
+    names: &mut BatchNames,
     batch: &mut Batch,
     (at, line): (usize, &[u8]),
     flags: RowFlags,
@@ -246,7 +258,7 @@ fn push_client_rows(
     let name = client_log::server_of(line, &mut header, &batch.partition.origin.origin);
     let prefix =
         LinePrefix { name, container: b"", time: NO_TIME, stream: OutputStream::None, text_start: 0 };
-    let origin = origin_of(PrefixNaming::Client(client), state, batch, &prefix);
+    let origin = origin_of(PrefixNaming::Client(client), state, names, batch, &prefix);
     state.previous_line = header;
     let first = seq;
     client_log::unwrap(client, line, |text| {
@@ -297,46 +309,67 @@ fn remove_times_of_parts(batch: &mut Batch, buf: &[u8], first_row: usize) {
 }
 
 /// The index of the line's origin in the batch.
-fn origin_of(naming: PrefixNaming, state: &mut LineState, batch: &mut Batch, prefix: &LinePrefix<'_>) -> u16 {
+fn origin_of(
+    naming: PrefixNaming,
+    state: &mut LineState,
+    names: &mut BatchNames,
+    batch: &mut Batch,
+    prefix: &LinePrefix<'_>,
+) -> u16 {
     if naming == PrefixNaming::None {
         return 0;
     }
-    let names = state.names.get_or_insert_default();
-    let known = names.iter().find(|n| *n.name == *prefix.name && *n.container == *prefix.container);
-    let shared = match known {
-        Some(known) => {
-            // Search backwards: the name is usually the same as on the previous line.
-            if let Some(at) = batch.origins.iter().rposition(|o| Arc::ptr_eq(o, &known.origin)) {
-                return at as u16;
-            }
-            known.origin.clone()
-        }
-        None => {
-            let shared = match naming {
-                PrefixNaming::Unwrapped => {
-                    UnwrappedPrefix::to_origin(prefix.name, &batch.partition.origin.origin)
-                }
-                PrefixNaming::Client(client) => {
-                    client_log::to_origin(client, prefix.name, &batch.partition.origin.origin)
-                }
-                _ => SharedOrigin::new(origin_from_prefix(naming, prefix)),
-            };
-            // Most envelopes are long, and occur once.
-            if names.len() < if shared.envelope.is_empty() { MAX_CACHED_NAMES } else { 16 } {
-                Arc::make_mut(names).push(PrefixName {
-                    name: prefix.name.into(),
-                    container: prefix.container.into(),
-                    origin: shared.clone(),
-                });
-            }
-            shared
-        }
+    if let Some([b'\n', container @ ..]) = names.key.strip_prefix(prefix.name)
+        && *container == *prefix.container
+    {
+        return names.last;
+    }
+
+    names.key.clear();
+    names.key.extend_from_slice(prefix.name);
+    names.key.push(b'\n');
+    names.key.extend_from_slice(prefix.container);
+    let known = names.indexes.get(names.key.as_slice()).copied();
+    names.last = match known {
+        Some(index) => index,
+        None => add_origin(naming, state, names, batch, prefix),
     };
-    if batch.origins.len() > usize::from(u16::MAX) {
-        return 0;
+    names.last
+}
+
+/// Adds the origin of the last line to the batch, and returns its index.
+fn add_origin(
+    naming: PrefixNaming,
+    state: &mut LineState,
+    names: &mut BatchNames,
+    batch: &mut Batch,
+    prefix: &LinePrefix<'_>,
+) -> u16 {
+    let Ok(index) = u16::try_from(batch.origins.len()) else { return 0 };
+    let cache = state.names.get_or_insert_default();
+    if let Some((key, shared)) = cache.get_key_value(names.key.as_slice()) {
+        names.indexes.insert(key.clone(), index);
+        batch.origins.push(shared.clone());
+        return index;
+    }
+
+    let shared = match naming {
+        PrefixNaming::Unwrapped => UnwrappedPrefix::to_origin(prefix.name, &batch.partition.origin.origin),
+        PrefixNaming::Client(client) => {
+            client_log::to_origin(client, prefix.name, &batch.partition.origin.origin)
+        }
+        _ => SharedOrigin::new(origin_from_prefix(naming, prefix)),
+    };
+    // Most envelopes are long, and occur once.
+    if shared.envelope.is_empty() || cache.len() < MAX_CACHED_ENVELOPES {
+        let key: Arc<[u8]> = Arc::from(names.key.as_slice());
+        if cache.len() < MAX_CACHED_NAMES {
+            Arc::make_mut(cache).insert(key.clone(), shared.clone());
+        }
+        names.indexes.insert(key, index);
     }
     batch.origins.push(shared);
-    (batch.origins.len() - 1) as u16
+    index
 }
 
 fn origin_from_prefix(naming: PrefixNaming, prefix: &LinePrefix<'_>) -> Origin {

@@ -150,3 +150,13 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn lines_keep_their_servers_beyond_the_cache_of_names() {
+    let servers = 2 * MAX_CACHED_NAMES;
+    let names = Vec::from_iter((0..6 * servers).map(|line| format!("web-{}", 1 + line / 2 % servers)));
+    let input = names.iter().map(|name| format!("{name}  | a\n")).collect::<Vec<_>>().concat();
+
+    let (rows, _) = run(PrefixLayout::default(), input.as_bytes());
+    assert_eq!(Vec::from_iter(rows.into_iter().filter_map(|row| row.1)), names);
+}
