@@ -5,7 +5,7 @@
 
 use super::state::{OpenRecordState, ParseState};
 use super::unwrap::first_time;
-use crate::base::event::{Batch, Identity, MINUTE, NO_TIME, Nanos, Row, SECOND};
+use crate::base::event::{Batch, EventKey, Identity, MINUTE, NO_TIME, Nanos, SECOND};
 use crate::pipeline::grammar::formats::LineTime;
 
 /// The time after which no further line of a record is expected, by the log's own times or by the clock.
@@ -22,8 +22,26 @@ pub(super) fn is_interleaved(state: &ParseState, batch: &Batch) -> bool {
     state.slots.len() > 1 && batch.rows.iter().all(|row| row.engine_time == NO_TIME)
 }
 
+/// The times of a batch whose rows are in their order.
+pub(super) struct BatchTimes(Vec<(EventKey, Nanos)>);
+
+impl BatchTimes {
+    pub(super) fn new(batch: &Batch) -> BatchTimes {
+        let timed = batch.rows.iter().filter(|row| row.timestamp != NO_TIME);
+        let times = Vec::from_iter(timed.map(|row| (row.key, row.timestamp)));
+        // The histories of several containers are printed side by side, and their times then say nothing about each other.
+        BatchTimes(if times.is_sorted_by_key(|(_, time)| *time) { times } else { Vec::new() })
+    }
+
+    /// The first and the last time after a record.
+    fn after(&self, record: EventKey) -> Option<(Nanos, Nanos)> {
+        let later = &self.0[self.0.partition_point(|(key, _)| *key <= record)..];
+        Some((later.first()?.1, later.last()?.1))
+    }
+}
+
 /// Whether an open record has ended, given its batch with the rows in their order, and the batch's arrival time.
-pub(super) fn has_ended(record: &OpenRecordState, batch: &Batch, now: Nanos) -> bool {
+pub(super) fn has_ended(record: &OpenRecordState, batch: &Batch, times: &BatchTimes, now: Nanos) -> bool {
     let rows = &batch.rows[..];
     let later = &rows[rows.partition_point(|row| row.key <= record.key)..];
     let Some(last) = later.last().filter(|_| record.last_time == NO_TIME) else { return false };
@@ -33,21 +51,11 @@ pub(super) fn has_ended(record: &OpenRecordState, batch: &Batch, now: Nanos) -> 
         return true;
     }
 
-    let (Some(first), Some(last)) = (times_of(later).next(), times_of(later).next_back()) else {
-        return false;
-    };
+    let Some((first, last)) = times.after(record.key) else { return false };
     let is_file = batch.partition.identity == Identity::File;
     let quiet_time = if is_file { QUIET_TIME } else { QUIET_TIME_IN_PIPE };
     let is_long_ago = |time: Nanos| last.saturating_sub(time) > quiet_time;
-    let is_quiet =
-        is_long_ago(first) || is_file && record.lines == 1 && own_time(record).is_some_and(is_long_ago);
-
-    // The histories of several containers are printed side by side, and their times then say nothing about each other.
-    is_quiet && times_of(rows).is_sorted()
-}
-
-fn times_of(rows: &[Row]) -> impl DoubleEndedIterator<Item = Nanos> {
-    rows.iter().map(|row| row.timestamp).filter(|time| *time != NO_TIME)
+    is_long_ago(first) || is_file && record.lines == 1 && own_time(record).is_some_and(is_long_ago)
 }
 
 /// The time of an open record, taken for UTC if it has no zone.

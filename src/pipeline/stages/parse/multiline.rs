@@ -6,13 +6,16 @@
 //! * Records still open at the end of the batch are buffered in the stage state.
 
 mod adjacent_objects;
+mod deadline_queue;
 mod exported_lines;
 mod join_decision;
 mod message_lines;
 mod next_line;
 mod open_record;
+mod origin_search;
 mod plain_view;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use memchr::{memchr, memmem};
@@ -27,7 +30,7 @@ use super::origin_hash::writer_hash;
 use super::record::{RecordContext, RecordParser, finish_record};
 use super::row_link::{self, RecordEnvelopes, RowLink};
 use super::settings::{Multiline, ParseFormat};
-use super::state::{MAX_SLOTS, OpenRecordState, ParseState, StreamState};
+use super::state::{MAX_SLOTS, OpenRecordState, ParseState, SlotIndex, StreamState};
 use super::{Parse, interleaved};
 use crate::base::event::NO_TIME;
 use crate::base::event::{
@@ -39,10 +42,12 @@ use crate::pipeline::grammar::formats;
 use crate::pipeline::grammar::formats::ParsedLine;
 use crate::pipeline::grammar::level_scale::LevelScale;
 use crate::pipeline::grammar::line_shape::{is_blank, is_call_line, is_documented_tool_line, trim_end};
+use deadline_queue::DeadlineQueue;
 use exported_lines::is_export_line;
 use join_decision::{JoinDecision, JoinFacts, MarkedRow};
 use next_line::{JOIN_TIMEOUT, NextLine, SAME_WRITE_WINDOW, join_deadline};
 use open_record::{LineHint, OpenRecord};
+use origin_search::OriginSearch;
 use plain_view::{multiline_view, plain_view};
 
 /// Maximum number of physical lines in a record.
@@ -61,6 +66,9 @@ pub struct MultilineScratch {
     open: Vec<OpenRecord>,
     /// Slot index for each batch origin and stream.
     slots: Vec<[u32; 3]>,
+    slot_index: SlotIndex,
+    deadlines: DeadlineQueue,
+    origin_search: OriginSearch,
     view: Vec<u8>,
     joined: Vec<u8>,
     /// Maps old row indexes to new ones, if sparse columns need remapping.
@@ -140,13 +148,18 @@ impl<'a> MultilineBatch<'a> {
         while scratch.open.len() < state.slots.len() {
             scratch.open.push(OpenRecord::default());
         }
+        scratch.slot_index.rebuild(&state.slots);
+        scratch.origin_search = OriginSearch::default();
+        scratch.deadlines.clear();
         let mut deadline = Nanos::MAX;
-        for (slot, open) in state.slots.iter_mut().zip(&mut scratch.open) {
+        for (at, (slot, open)) in state.slots.iter_mut().zip(&mut scratch.open).enumerate() {
             (open.live, open.hint) = (false, LineHint::None);
             open.lines.clear();
             let Some(buffered) = slot.buffered.take() else { continue };
             if buffered.last_time != NO_TIME {
-                deadline = deadline.min(join_deadline(buffered.last_time));
+                let end = join_deadline(buffered.last_time);
+                deadline = deadline.min(end);
+                scratch.deadlines.add(at, end);
             }
             open.resume(*buffered);
         }
@@ -240,9 +253,10 @@ impl<'a> MultilineBatch<'a> {
 
     /// Flushes the open records that the batch's rows, which are in order, show to have ended.
     pub fn flush_ended(mut self) {
+        let times = interleaved::BatchTimes::new(self.batch);
         let has_ended = |open: &OpenRecord| {
             let record = open.buffered.as_ref().filter(|_| open.live);
-            record.is_some_and(|record| interleaved::has_ended(record, self.batch, self.now))
+            record.is_some_and(|record| interleaved::has_ended(record, self.batch, &times, self.now))
         };
         let ended =
             Vec::from_iter((0..self.state.slots.len()).filter(|slot| has_ended(&self.scratch.open[*slot])));
@@ -267,9 +281,9 @@ impl<'a> MultilineBatch<'a> {
             0 => 0,
             _ => writer_hash(&self.batch.origins[origin]),
         };
-        let slot = match self.state.find(hash, row.stream) {
+        let slot = match self.scratch.slot_index.find(hash, row.stream) {
             Some(slot) => slot,
-            None => self.state.add(hash, row.stream),
+            None => self.state.add(&mut self.scratch.slot_index, hash, row.stream),
         };
         self.state.slots[slot].last_used = self.state.batches;
         let given = self.parse.date_order.unwrap_or(self.batch.date_orders);
@@ -461,7 +475,7 @@ impl<'a> MultilineBatch<'a> {
         if state.is_complete() {
             self.close(slot);
         } else {
-            self.update_deadline(row.engine_time);
+            self.update_deadline(slot, row.engine_time);
         }
     }
 
@@ -497,7 +511,7 @@ impl<'a> MultilineBatch<'a> {
             }
         }
 
-        self.update_deadline(row.engine_time);
+        self.update_deadline(slot, row.engine_time);
         // If the line had several fragments, they were joined earlier.
         self.batch.counts.joined += 1;
     }
@@ -513,9 +527,14 @@ impl<'a> MultilineBatch<'a> {
 
     /// Closes the records in other slots that have timed out by engine time `time`.
     fn expire(&mut self, time: Nanos, current: usize) {
-        let mut deadline = Nanos::MAX;
+        self.deadline = Nanos::MAX;
+        if self.state.slots.len() == 1 {
+            return;
+        }
+
         let mut due: Vec<(u64, usize)> = Vec::new();
-        for (slot, open) in self.scratch.open.iter().enumerate().take(self.state.slots.len()) {
+        while let Some((queued, slot)) = self.scratch.deadlines.pop() {
+            let open = &self.scratch.open[slot];
             if !open.live || open.last_time == NO_TIME || slot == current {
                 continue;
             }
@@ -523,15 +542,28 @@ impl<'a> MultilineBatch<'a> {
             if time > end {
                 let seq = open.buffered.as_ref().map_or(open.row.key.seq, |h| h.key.seq);
                 due.push((seq, slot));
-            } else {
-                deadline = deadline.min(end);
+                continue;
+            }
+            self.scratch.deadlines.add(slot, end);
+            if end == queued {
+                self.deadline = end;
+                break;
             }
         }
+        self.queue_deadline(current);
+
         due.sort_unstable();
         for (_, slot) in due {
             self.close(slot);
         }
-        self.deadline = deadline;
+    }
+
+    /// Lets `expire` find the slot's open record.
+    fn queue_deadline(&mut self, slot: usize) {
+        let open = &self.scratch.open[slot];
+        if open.live && open.last_time != NO_TIME {
+            self.scratch.deadlines.add(slot, join_deadline(open.last_time));
+        }
     }
 
     /// Parses the slot's open record and emits it as a row.
@@ -713,7 +745,7 @@ impl<'a> MultilineBatch<'a> {
                 "levels are on syslog's scale, so earlier records at 0, 1 or 2 were fatal but not read as such; check the log's first records"
             );
         }
-        self.state.set_scale(slot, next);
+        self.state.set_scale(&self.scratch.slot_index, slot, next);
     }
 
     /// Whether a reader must see a record in order to doubt its level: it has none, a digit, or a line behind a CR.
@@ -861,10 +893,7 @@ impl MultilineBatch<'_> {
     fn origin_index(&mut self, origin: Option<&Arc<SharedOrigin>>) -> u16 {
         let Some(origin) = origin else { return 0 };
         let origins = &mut self.batch.origins;
-        let same = |o: &Arc<SharedOrigin>| {
-            o.wrapping == origin.wrapping && o.envelope == origin.envelope && o.origin == origin.origin
-        };
-        let at = match origins.iter().position(same) {
+        let at = match self.scratch.origin_search.find(origins, origin) {
             Some(at) => at,
             None => {
                 origins.push(origin.clone());
@@ -952,27 +981,39 @@ impl MultilineBatch<'_> {
 
     /// Evicts the least recently used open records and slots until their total size and count are within the limits.
     fn evict(&mut self) {
-        let buffered_bytes = |slots: &[StreamState]| {
-            let records = slots.iter().filter_map(|s| s.buffered.as_deref());
-            records.map(|record| record.len() + record.joined_rows.bytes()).sum::<usize>()
+        let size_of_record = |slot: &StreamState| {
+            slot.buffered.as_deref().map_or(0, |record| record.len() + record.joined_rows.bytes())
         };
-        while self.state.slots.len() > 1
-            && buffered_bytes(&self.state.slots) > self.parse.max_record.max(MAX_BUFFERED_BYTES)
-        {
-            let open = self.state.slots.iter().enumerate().filter(|(_, slot)| slot.buffered.is_some());
-            let Some(slot) = open.min_by_key(|(at, slot)| (slot.last_used, *at)).map(|(at, _)| at) else {
-                break;
-            };
-            self.flush_slot(slot);
-            self.batch.counts.evicted += 1;
+        let mut bytes: usize = self.state.slots.iter().map(size_of_record).sum();
+        let max_bytes = self.parse.max_record.max(MAX_BUFFERED_BYTES);
+        let count = self.state.slots.len();
+        if count <= 1 || count <= MAX_SLOTS && bytes <= max_bytes {
+            return;
         }
-        while self.state.slots.len() > MAX_SLOTS {
-            let oldest = self.state.slots.iter().enumerate().min_by_key(|(at, slot)| (slot.last_used, *at));
-            let Some(slot) = oldest.map(|(at, _)| at) else { return };
+
+        let mut by_age = BTreeSet::new();
+        for (at, slot) in self.state.slots.iter().enumerate() {
+            by_age.insert((slot.last_used, at));
+        }
+        for &(_, slot) in &by_age {
+            if bytes > max_bytes && self.state.slots[slot].buffered.is_some() {
+                bytes -= size_of_record(&self.state.slots[slot]);
+                self.flush_slot(slot);
+                self.batch.counts.evicted += 1;
+            }
+        }
+
+        while self.state.slots.len() > MAX_SLOTS
+            && let Some((_, slot)) = by_age.pop_first()
+        {
             self.flush_slot(slot);
-            self.state.slots.swap_remove(slot);
+            self.state.swap_remove(&mut self.scratch.slot_index, slot);
             self.scratch.open.swap_remove(slot);
             self.batch.counts.evicted += 1;
+            if let Some(moved) = self.state.slots.get(slot) {
+                by_age.remove(&(moved.last_used, self.state.slots.len()));
+                by_age.insert((moved.last_used, slot));
+            }
         }
     }
 
@@ -1120,14 +1161,17 @@ impl MultilineBatch<'_> {
         let open = &mut self.scratch.open[slot];
         open.begin(at, row, ContinuationState::new(RecordClass::Text), hit);
         open.hint = hint;
-        self.update_deadline(time);
+        self.update_deadline(slot, time);
         true
     }
 
     /// Updates the deadline for an open record whose last line arrived at `time`.
-    fn update_deadline(&mut self, time: Nanos) {
+    #[inline(always)]
+    fn update_deadline(&mut self, slot: usize, time: Nanos) {
         if time != NO_TIME {
-            self.deadline = self.deadline.min(join_deadline(time));
+            let end = join_deadline(time);
+            self.deadline = self.deadline.min(end);
+            self.scratch.deadlines.add(slot, end);
         }
     }
 

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD as BASE64;
+use rustc_hash::FxHashMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -140,20 +141,44 @@ pub struct ParseState {
     pub envelope_scale: LevelScale,
 }
 
-impl ParseState {
-    /// The slot of an origin and stream, if there is one.
-    pub fn find(&self, origin: u64, stream: OutputStream) -> Option<usize> {
-        self.slots.iter().position(|s| s.origin == origin && s.stream == stream)
+/// The slot of each origin and stream. It is built for each batch, so that a clone of the state need not copy it.
+#[derive(Default)]
+pub(super) struct SlotIndex(FxHashMap<u64, [Option<usize>; 3]>);
+
+impl SlotIndex {
+    pub(super) fn rebuild(&mut self, slots: &[StreamState]) {
+        self.0.clear();
+        for (at, slot) in slots.iter().enumerate().rev() {
+            self.set(slot, Some(at));
+        }
     }
 
+    /// The slot of an origin and stream, if there is one.
+    pub(super) fn find(&self, origin: u64, stream: OutputStream) -> Option<usize> {
+        self.0.get(&origin)?[stream as usize]
+    }
+
+    fn slots_of(&self, origin: u64) -> [Option<usize>; 3] {
+        self.0.get(&origin).copied().unwrap_or_default()
+    }
+
+    fn set(&mut self, slot: &StreamState, at: Option<usize>) {
+        self.0.entry(slot.origin).or_default()[slot.stream as usize] = at;
+    }
+}
+
+impl ParseState {
     /// Adds a slot.
-    pub fn add(&mut self, origin: u64, stream: OutputStream) -> usize {
+    pub(super) fn add(&mut self, index: &mut SlotIndex, origin: u64, stream: OutputStream) -> usize {
         // Most partitions have one slot, and there may be very many partitions.
         if self.slots.is_empty() {
             self.slots.reserve_exact(1);
         }
-        let is_syslog =
-            self.slots.iter().any(|slot| slot.origin == origin && slot.scale == LevelScale::Syslog);
+        let is_syslog = index
+            .slots_of(origin)
+            .into_iter()
+            .flatten()
+            .any(|other| self.slots[other].scale == LevelScale::Syslog);
         self.slots.push(StreamState {
             origin,
             stream,
@@ -163,19 +188,29 @@ impl ParseState {
             buffered: None,
             undecided: Vec::new(),
         });
-        self.slots.len() - 1
+        let at = self.slots.len() - 1;
+        index.set(&self.slots[at], Some(at));
+        at
+    }
+
+    /// Removes a slot. The last one takes its place.
+    pub(super) fn swap_remove(&mut self, index: &mut SlotIndex, slot: usize) {
+        index.set(&self.slots.swap_remove(slot), None);
+        if let Some(moved) = self.slots.get(slot) {
+            index.set(moved, Some(slot));
+        }
     }
 
     /// Sets a slot's scale. Syslog's holds for the origin's other streams too: stderr may have only the errors.
-    pub fn set_scale(&mut self, slot: usize, scale: LevelScale) {
+    pub(super) fn set_scale(&mut self, index: &SlotIndex, slot: usize, scale: LevelScale) {
         let previous = std::mem::replace(&mut self.slots[slot].scale, scale);
         if scale != LevelScale::Syslog || previous == scale {
             return;
         }
 
         let origin = self.slots[slot].origin;
-        for other in self.slots.iter_mut().filter(|other| other.origin == origin) {
-            other.scale = scale;
+        for other in index.slots_of(origin).into_iter().flatten() {
+            self.slots[other].scale = scale;
         }
     }
 

@@ -99,6 +99,7 @@ impl MultilineBatch<'_> {
         self.leave_undecided(slot);
         let mut records = std::mem::take(&mut self.state.slots[slot].undecided);
         self.scratch.open[slot].resume(records.remove(0));
+        self.queue_deadline(slot);
         for mut record in records {
             let row = self.push_as_line(&mut record);
             let first_line = row.raw.slice(0, record.first_len as usize);
