@@ -655,6 +655,7 @@ fn a_joined_rows_fields_can_be_asked_for_and_are_masked() {
         "{ redact: { fields: [user] } }",
         "{ set: { user: '\"hidden\"' } }",
         "{ rename: { user: who } }, { drop: [who] }",
+        "{ rename: { user: who } }, { redact: { fields: [who] } }",
         "{ rename: { env: user } }",
     ] {
         let event = run_stages(&log, stage).json()[0].to_string();

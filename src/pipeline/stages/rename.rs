@@ -3,16 +3,21 @@
 //! * All renames of a stage apply at once, so two fields can swap names.
 //! * The text keeps the old names. A value that is replaced also leaves the [text](TextEditor).
 //! * A value that does not fit the new field's type keeps its old name and is counted as a type miss.
+//! * The values of a record's joined rows get their new names in those rows.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::base::config::{Diags, Settings};
+use crate::base::event::escape::escape_into;
 use crate::base::event::key_path::{KeyPath, PathReach};
 use crate::base::event::{Batch, Cell, Field, FieldType, Presence, RecordField, Schema, Span, Value};
 use crate::base::text::ndjson::{self, RESERVED};
 use crate::pipeline::expr::field_refs;
-use crate::pipeline::expr::json_edit::JsonEdit;
-use crate::pipeline::stages::fields::field_path::{BoundPath, FieldPath, ResolvedPath, store, store_member};
+use crate::pipeline::expr::json_edit::{self, JsonEdit};
+use crate::pipeline::expr::value::elements;
+use crate::pipeline::stages::fields::field_path::{
+    BoundPath, FieldPath, ResolvedPath, is_joined_list, store, store_member,
+};
 use crate::pipeline::stages::fields::field_writer::{FieldWriter, as_level, as_time, read_only_reason};
 use crate::pipeline::stages::fields::record_fields;
 use crate::pipeline::stages::fields::text_edit::{NewMessage, TextEditor};
@@ -218,7 +223,9 @@ impl Map for Renames {
         let mut taken = TakenValues::default();
         for row in 0..batch.rows.len() {
             if batch.rows[row].alive() {
-                moves.iter().for_each(|one| one.source.path.remove_joined(batch, row));
+                if batch.rows[row].records > 1 {
+                    rename_in_joined_rows(batch, row, &moves);
+                }
                 // Members get their new names before their parents do.
                 by_parent.values().rev().for_each(|siblings| rename_in_elements(batch, row, siblings));
                 taken.take_row(batch, row, &moves);
@@ -401,6 +408,128 @@ fn rename_in_elements(batch: &mut Batch, row: usize, siblings: &[(&BoundPath, &E
     }
 }
 
+/// Applies the renames to the values that a record lists for its later rows.
+#[cold]
+fn rename_in_joined_rows(batch: &mut Batch, row: usize, moves: &[Move<'_>]) {
+    for pair in record_fields::range(batch, row) {
+        if !is_joined_list(batch, pair) {
+            continue;
+        }
+        let old = batch.cell_value(batch.pairs[pair].value);
+        let objects: Vec<&[u8]> = elements(old).into_iter().flatten().collect();
+
+        let mut renames = Vec::new();
+        for one in moves {
+            renames
+                .push(JoinedRename { rename: one.rename, replaces_target: one.replaces_target(batch, row) });
+        }
+        let renamed = Vec::from_iter(objects.iter().map(|object| rename_in_object(object, &renames)));
+        if renamed != objects {
+            let list = format_list(&renamed);
+            batch.pairs[pair].value = Cell::Json(batch.text.push(&list));
+        }
+    }
+}
+
+/// One rename in the later rows of one record.
+#[derive(Clone, Copy)]
+struct JoinedRename<'a> {
+    rename: &'a Rename,
+    /// The record loses what the new name held, so its later rows do too.
+    replaces_target: bool,
+}
+
+/// The JSON object of a later row with the new names.
+fn rename_in_object(object: &[u8], renames: &[JoinedRename<'_>]) -> Vec<u8> {
+    let mut object = object.to_vec();
+    if !object.starts_with(b"{") {
+        return object;
+    }
+
+    let mut by_parent: BTreeMap<&str, Vec<(FieldPath, &ElementRename)>> = BTreeMap::new();
+    let mut others = Vec::new();
+    for one in renames {
+        match &one.rename.in_elements {
+            Some(names) if is_only_listed(&object, one.rename.from) => {
+                by_parent.entry(names.parent).or_default().push((one.rename.from, names));
+            }
+            _ => others.push(*one),
+        }
+    }
+    for siblings in by_parent.values().rev() {
+        for (from, names) in siblings {
+            edit_object(&mut object, from.in_record(), JsonEdit::Rename(names.temporary.as_bytes()));
+        }
+        for (from, names) in siblings {
+            let temporary = format!("{}.{}", names.parent, names.temporary);
+            let path = KeyPath { text: temporary.as_bytes(), ..from.in_record() };
+            edit_object(&mut object, path, JsonEdit::Rename(names.last.as_bytes()));
+        }
+    }
+
+    let moved = Vec::from_iter(others.iter().map(|one| renamed_members(&object, one.rename)));
+    for (one, members) in others.iter().zip(&moved) {
+        edit_object(&mut object, one.rename.from.in_record(), JsonEdit::Remove);
+        if one.replaces_target || !members.is_empty() {
+            edit_object(&mut object, one.rename.to.in_record(), JsonEdit::Remove);
+        }
+    }
+    for member in moved.iter().flatten() {
+        object.pop();
+        if object.len() > 1 {
+            object.push(b',');
+        }
+        object.extend_from_slice(member);
+        object.push(b'}');
+    }
+    object
+}
+
+/// Whether an object has a name, and only in the elements of lists.
+fn is_only_listed(object: &[u8], name: FieldPath) -> bool {
+    let mut is_listed = None;
+    json_edit::visit_inside(name.in_record(), object, &mut |covered| {
+        *is_listed.get_or_insert(true) &= covered.is_in_list;
+    });
+    is_listed == Some(true)
+}
+
+fn edit_object(object: &mut Vec<u8>, path: KeyPath<'_>, edit: JsonEdit<'_>) {
+    let mut edited = Vec::with_capacity(object.len());
+    if json_edit::write_edited(object.as_slice(), path, edit, &mut edited) {
+        *object = edited;
+    }
+}
+
+/// The text of a member for each key that the old name covers in an object. Values from lists become a list.
+fn renamed_members(object: &[u8], rename: &Rename) -> Vec<Vec<u8>> {
+    let mut by_key: BTreeMap<Vec<u8>, Vec<Vec<u8>>> = BTreeMap::new();
+    let mut has_listed = false;
+    json_edit::visit_inside(rename.from.in_record(), object, &mut |covered| {
+        let mut json = Vec::new();
+        ndjson::value(covered.value, &mut json);
+        by_key.entry([rename.to.own_name().as_bytes(), covered.below].concat()).or_default().push(json);
+        has_listed |= covered.is_in_list;
+    });
+
+    let mut members = Vec::new();
+    for (key, values) in by_key {
+        let mut member = vec![b'"'];
+        escape_into(&key, &mut member);
+        member.extend_from_slice(b"\":");
+        match values.as_slice() {
+            [only] if !has_listed => member.extend_from_slice(only),
+            all => member.extend(format_list(all)),
+        }
+        members.push(member);
+    }
+    members
+}
+
+fn format_list(values: &[Vec<u8>]) -> Vec<u8> {
+    [b"[", &values.join(&b',')[..], b"]"].concat()
+}
+
 impl<'a> Move<'a> {
     fn new(batch: &mut Batch, rename: &'a Rename, all: &[Rename]) -> Move<'a> {
         let Rename { from, to, .. } = rename;
@@ -471,6 +600,18 @@ impl<'a> Move<'a> {
         }
     }
 
+    /// Whether the event has a value that will replace the record's field of the new name.
+    fn replaces_target(&self, batch: &Batch, row: usize) -> bool {
+        let to = &self.rename.to;
+        if to.is_reserved && to.field.known().is_some() && !to.is_literal() {
+            return false;
+        }
+
+        let found = self.source.resolve(batch, row);
+        !found.is_only_listed()
+            && (found.covers_any() || self.single_value(batch, row, &found) != Value::Missing)
+    }
+
     /// Removes what the new name holds.
     fn clear_target(&self, batch: &mut Batch, moved: &MovedValue) {
         let target = &self.writer.target;
@@ -483,8 +624,6 @@ impl<'a> Move<'a> {
         if to.is_reserved && to.field.known().is_some() && !to.is_literal() {
             return;
         }
-
-        to.remove_joined(batch, moved.row);
 
         let path =
             if to.field.known().is_some() { KeyPath::to_value(to.name.as_bytes()) } else { to.as_written() };
@@ -641,6 +780,27 @@ mod tests {
             let mut batch = json_batch(&[line]);
             apply(&stage("rename", settings).unwrap(), &mut batch);
             assert_eq!(show_own(&batch, 0), expected);
+        }
+    }
+
+    #[test]
+    fn joined_rows_keep_their_values_under_the_new_names() {
+        for (settings, later, expected) in [
+            (json!({"a": "z"}), r#"{"a":"x\"y"},{"b":4}"#, r#"{"z":"x\"y"},{"b":4}"#),
+            (json!({"a": "b", "b": "a"}), r#"{"a":3,"b":4},{"b":5}"#, r#"{"b":3,"a":4},{"a":5}"#),
+            (json!({"a": "b"}), r#"{"a":3,"b":4},{"b":5}"#, r#"{"b":3},{}"#),
+            (json!({"none": "b"}), r#"{"b":5}"#, r#"{"b":5}"#),
+            (json!({"a": "logger"}), r#"{"a":"x"}"#, r#"{"logger":"x"}"#),
+            (json!({"u.id": "uid"}), r#"{"u":{"id":7,"n":8}}"#, r#"{"u":{"n":8},"uid":7}"#),
+            (json!({"u": "v"}), r#"{"u.id":7}"#, r#"{"v.id":7}"#),
+            (json!({"i.a": "i.b"}), r#"{"i":[{"a":3}]}"#, r#"{"i":[{"b":3}]}"#),
+            (json!({"i.a": "z"}), r#"{"i":[{"a":3},{"a":4}]}"#, r#"{"i":[{},{}],"z":[3,4]}"#),
+        ] {
+            let line = format!(r#"{{"a":"first","b":2,"joined_rows":[{later}]}}"#);
+            let mut batch = json_batch(&[line.as_str()]);
+            batch.rows[0].records = 3;
+            apply(&stage("rename", settings.clone()).unwrap(), &mut batch);
+            assert_eq!(show(&batch, 0, "joined_rows"), format!("[{expected}]"), "{settings}");
         }
     }
 

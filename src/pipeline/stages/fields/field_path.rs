@@ -17,6 +17,15 @@ use crate::pipeline::expr::field_refs::without_backticks;
 use crate::pipeline::expr::json_builder::JsonBuilder;
 use crate::pipeline::expr::json_edit::{self, CoveredValue, JsonEdit, Visitor, json_of};
 
+/// The list of [later rows](JOINED_ROWS) gets a prefix if the first row has a field of its name.
+const JOINED_PREFIXES: [&str; 2] = ["", "log_"];
+
+/// Whether a pair has the name of the list of [later rows](JOINED_ROWS).
+pub fn is_joined_list(batch: &Batch, pair: usize) -> bool {
+    let name = batch.text.stored(batch.pairs[pair].key).strip_suffix(JOINED_ROWS.as_bytes());
+    JOINED_PREFIXES.iter().any(|prefix| name == Some(prefix.as_bytes()))
+}
+
 /// A name from the settings.
 #[derive(Clone, Copy, Debug)]
 pub struct FieldPath {
@@ -147,7 +156,7 @@ impl FieldPath {
         }
     }
 
-    /// Removes those values. A stage that removes, renames or replaces a field must not leave them readable.
+    /// Removes those values. A stage that removes or replaces a field must not leave them readable.
     #[inline(always)]
     pub fn remove_joined(&self, batch: &mut Batch, row: usize) {
         if batch.rows[row].records > 1 {
@@ -157,8 +166,7 @@ impl FieldPath {
 
     #[cold]
     fn for_joined_lists(&self, mut apply: impl FnMut(KeyPath<'_>)) {
-        // The list gets the prefix if the first row has a field of its name.
-        for prefix in ["", "log_"] {
+        for prefix in JOINED_PREFIXES {
             let text = format!("{prefix}{JOINED_ROWS}.{}", self.own_name());
             apply(KeyPath { text: text.as_bytes(), reach: self.reach.max(PathReach::Lists) });
         }
