@@ -278,6 +278,9 @@ impl PatternRule {
             if name != "_" {
                 let (field, ty) = parse_typed_name(name, at)?;
                 let target = target(&field, ty);
+                if target.ty() == FieldType::Time {
+                    pattern.expect_time();
+                }
                 warnings.extend(ambiguity::check_placeholder(&target, after, at..at + name.len()));
                 groups.push((group, target));
             }

@@ -1,11 +1,13 @@
 //! Splits a record at the literals of a `pattern`.
 //!
 //! * A placeholder takes at least one byte, and ends at the first occurrence of the literal after it.
+//! * A placeholder for a time takes the whole time, even if that literal also occurs inside it.
 //! * A space in a literal stands for one or more, because columns are padded.
 //! * The pattern starts where the record does. A last placeholder takes the rest, and text after a last literal is ignored.
 
 use super::groups::Groups;
 use crate::base::lexer::literals;
+use crate::base::lexer::timestamp::{parse_time, parse_time_prefix};
 
 /// A compiled pattern.
 #[derive(Clone, Debug, Default)]
@@ -22,6 +24,8 @@ struct Literal {
     text: Vec<u8>,
     /// The length of the text before its first space.
     first_len: usize,
+    /// Whether the placeholder before it is for a time.
+    follows_time: bool,
 }
 
 impl Placeholders {
@@ -41,6 +45,13 @@ impl Placeholders {
         Some(self.separators.len())
     }
 
+    /// Declares that the last placeholder is for a time.
+    pub(super) fn expect_time(&mut self) {
+        if let Some(separator) = self.separators.last_mut() {
+            separator.follows_time = true;
+        }
+    }
+
     /// Whether it ends with a placeholder.
     fn is_open(&self) -> bool {
         self.separators.last().is_some_and(|last| last.text.is_empty())
@@ -56,6 +67,10 @@ impl Placeholders {
         for separator in &self.separators {
             let (end, next) = if separator.text.is_empty() {
                 (record.len(), record.len())
+            } else if separator.follows_time
+                && let Some(place) = separator.after_time(searched, at)
+            {
+                place
             } else {
                 separator.find(searched, at + 1)?
             };
@@ -78,6 +93,22 @@ impl Literal {
             // A later start in the same padding would fail at the same word.
             from = start + padding(&text[start..]).max(1);
         }
+    }
+
+    /// Its start and its end, if it directly follows a time that starts at an offset.
+    fn after_time(&self, text: &[u8], at: usize) -> Option<(usize, usize)> {
+        // The plain search is faster, and finds a closing mark just as well.
+        if matches!(self.text.first(), Some(b']' | b'"' | b'|')) {
+            return None;
+        }
+
+        let (_, length) = parse_time_prefix(text.get(at..)?)?;
+        let mut start = at + length;
+        // In a header, a lone `Z` could start the message, so the prefix ends before it.
+        if text.get(start..)?.starts_with(b" Z ") && parse_time(&text[at..start + 2]).is_some() {
+            start += 2;
+        }
+        Some((start, self.end_if_at(text, start)?))
     }
 
     /// Its end, if it stands at an offset.
@@ -128,6 +159,29 @@ mod tests {
         assert_eq!(split(&pattern, "a - INFO  "), Some(vec!["a", "INFO", " "]));
         assert_eq!(split(&pattern, "a - INFO "), None);
         assert_eq!(split(&pattern, &" ".repeat(1 << 20)), None);
+    }
+
+    #[test]
+    fn placeholder_for_a_time_takes_all_of_it() {
+        let times = [
+            "2026-03-10 14:03:26,120",
+            "2026-03-10T14:03:26Z",
+            "2026-03-10 14:03:26 +0100",
+            "2026-03-10 14:03:26 UTC",
+            "Mar 10 14:03:26",
+            "Mar  1 14:03:26",
+            "2026-03-10",
+            "never",
+        ];
+        for separator in [" ", " - ", ": "] {
+            let mut pattern = compile(&["", separator].map(String::from));
+            pattern.expect_time();
+            pattern.push_placeholder().unwrap();
+            for time in times {
+                let line = format!("{time}{separator}ERROR cannot pay");
+                assert_eq!(split(&pattern, &line), Some(vec![time, "ERROR cannot pay"]), "{line}");
+            }
+        }
     }
 
     proptest! {
