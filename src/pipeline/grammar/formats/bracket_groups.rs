@@ -159,7 +159,7 @@ pub(super) fn parse_groups(f: &mut LineScanner, mut at: usize) -> usize {
         if f.at(open) != Some(b'[') {
             break;
         }
-        let Some(close) = f.find(open, b']', MAX_HEADER_BYTES) else { break };
+        let Some(close) = f.group_end(open, MAX_HEADER_BYTES) else { break };
         let inner = trimmed(f.line, open + 1..close);
         let word = &f.line[inner.clone()];
         if word.starts_with(b"trace_id=") {

@@ -26,7 +26,7 @@ pub(super) fn line(f: &mut LineScanner) -> bool {
     if let Some((stamp, end)) = timestamp::separate_brackets(f.line) {
         return timed_group(f, ParsedTime { end, ..stamp });
     }
-    let Some(close) = f.find(0, b']', 200) else { return false };
+    let Some(close) = f.group_end(0, 200) else { return false };
     let group = trimmed(f.line, 1..close);
     if group.is_empty() {
         return false;
@@ -104,7 +104,7 @@ pub(super) fn uptime_first(f: &mut LineScanner) -> bool {
     if !f.starts(open - 1, b" [") {
         return false;
     }
-    let Some(close) = f.find(open, b']', 200) else { return false };
+    let Some(close) = f.group_end(open, 200) else { return false };
     let level = f.skip(close + 1);
     upper_level(f, level).is_some() && named_group(f, trimmed(f.line, open + 1..close), close + 1)
 }

@@ -100,7 +100,7 @@ pub(super) fn dashes(f: &mut LineScanner, at: usize) -> bool {
         }
         if !f.has_level()
             && let Some(dash) = dash.filter(|_| f.at(at) == Some(b'['))
-            && let Some(close) = f.find(at, b']', dash - at)
+            && let Some(close) = f.group_end(at, dash - at)
             && let Some(word) = level_in(f, f.skip(close + 1)..dash)
         {
             f.add_text("thread.name", at + 1..close);

@@ -17,7 +17,11 @@ pub(super) fn spring(f: &mut LineScanner, at: usize) -> Option<usize> {
     let mut thread = 0..0;
     while f.at(next) == Some(b'[') && groups < 4 {
         // The order is application, thread, optional trace ids.
-        let close = f.find(next, b']', 300)?;
+        let mut close = f.group_end(next, 300)?;
+        // Spring cuts off the start of a long name, and with it opening brackets.
+        while f.at(close + 1) == Some(b']') {
+            close += 1;
+        }
         let group = trimmed(f.line, next + 1..close);
         if groups == 0 || !is_trace_ids(&f.line[group.clone()]) {
             thread = group;

@@ -121,7 +121,10 @@ fn date(f: &LineScanner, at: usize) -> Option<ParsedTime> {
 
 /// Cassandra: `[main] 2026-11-22 19:46:55,123`.
 fn thread_and_date(f: &LineScanner, at: usize) -> Option<(std::ops::Range<usize>, ParsedTime)> {
-    let close = f.find(at, b']', 120).filter(|_| f.at(at) == Some(b'['))?;
+    if f.at(at) != Some(b'[') {
+        return None;
+    }
+    let close = f.group_end(at, 120)?;
     let stamp = timestamp::fixed_width(f.line, f.skip(close + 1))?;
     Some((at + 1..close, stamp))
 }

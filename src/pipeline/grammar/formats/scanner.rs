@@ -60,6 +60,22 @@ impl<'a> LineScanner<'a> {
         Some(at + memchr::memchr(byte, self.line.get(at..end)?)?)
     }
 
+    /// Finds the `]` for the `[` at `open` within the next `limit` bytes. Brackets nest, as in the thread
+    /// `[Worker[Engine[main]]]`; if they do not balance, the first `]` counts.
+    pub fn group_end(&self, open: usize, limit: usize) -> Option<usize> {
+        let end = self.line.len().min(open.saturating_add(limit));
+        let mut at = open;
+        let mut depth = 1;
+        while let Some(gap) = memchr::memchr2(b'[', b']', self.line.get(at + 1..end)?) {
+            at += 1 + gap;
+            depth += if self.line[at] == b'[' { 1 } else { -1 };
+            if depth == 0 {
+                return Some(at);
+            }
+        }
+        self.find(open, b']', limit)
+    }
+
     pub fn set_time(&mut self, stamp: ParsedTime) {
         self.out.time = Some(stamp.time);
     }

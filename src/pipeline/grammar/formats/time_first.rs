@@ -92,7 +92,7 @@ fn header_parts(f: &mut LineScanner, start: usize, stamp: ParsedTime) -> bool {
         at = f.skip(at);
         let Some(first) = f.at(at) else { break };
         if first == b'[' {
-            let Some(close) = f.find(at, b']', MAX_HEADER_BYTES) else { break };
+            let Some(close) = f.group_end(at, MAX_HEADER_BYTES) else { break };
             let inner = trimmed(f.line, at + 1..close);
             at = close + 1;
             if bracket_groups::parse_level(f, inner.clone(), true) || single_programs::mysql(f, inner.clone())
@@ -306,7 +306,7 @@ pub(super) fn after_level(f: &mut LineScanner, end: usize, stamp: &ParsedTime) -
     }
     if stamp.format == TimeFormat::Month
         && f.at(at) == Some(b'[')
-        && let Some(close) = f.find(at, b']', MAX_HEADER_BYTES)
+        && let Some(close) = f.group_end(at, MAX_HEADER_BYTES)
         && let class = (f.skip(close + 1)..f.word_end(f.skip(close + 1)))
         && f.line[class.clone()].iter().filter(|c| **c == b'.').count() > 1
         && is_name(&f.line[class.clone()])

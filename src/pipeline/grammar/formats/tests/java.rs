@@ -86,3 +86,22 @@ fn parses_java_lines() {
         ("Caused by: java.io.IOException: ERROR: x", "none"),
     ]);
 }
+
+#[test]
+fn brackets_nest_in_a_threads_name() {
+    let render =
+        |layout: &str, thread: &str| super::render_parsed(layout.replace("THREAD", thread).as_bytes());
+    for layout in [
+        "2026-03-10 08:24:59.103 [THREAD] WARN  c.e.Cache - full",
+        "08:24:59.103 WARN  [THREAD] c.e.Cache - full",
+        "2026-03-10T08:24:59.103Z  WARN 7 --- [shop] [THREAD] c.e.Cache : full",
+        "10-Mar-2026 08:24:59.103 WARNING [THREAD] com.example.Cache.close full",
+        "[THREAD] WARN c.e.Cache - full",
+        "120 [THREAD] WARN c.e.Cache - full",
+        "WARN  [THREAD] 2026-03-10 08:24:59,103 Cache.java:12 - full",
+    ] {
+        for thread in ["Worker[Engine[Catalina]]", "search[node][T#1]"] {
+            assert_eq!(render(layout, thread), render(layout, "main").replace("main", thread), "{layout}");
+        }
+    }
+}
