@@ -11,7 +11,7 @@ use super::observation::{
 };
 use super::outcome_words::{FieldOutcome, outcome_word};
 use super::phrases::is_level;
-use super::quotation::is_quoted;
+use super::quotation::{is_data_key, is_quoted};
 use super::record::{RecordView, first_line};
 use super::structured::{NON_CALL_WORDS, SentenceFields};
 use super::{duration, js_object};
@@ -21,6 +21,15 @@ const MAX_LENGTH: usize = 1024;
 
 /// Maximum number of words read from a message.
 const MAX_WORDS: usize = 24;
+
+/// Labels whose value is the tool's name, wherever they stand in a list.
+const TOOL_LABELS: &[&str] = &["toolname", "tool_name"];
+
+/// Labels whose value may be the tool's name.
+const NAME_LABELS: &[&str] = &["name", "toolname", "tool_name"];
+
+/// Labels of a call's other details.
+const DETAIL_LABELS: &[&str] = &["id", "call_id", "request_id", "session", "session_id", "user", "user_id"];
 
 /// The meaning of a word.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -188,6 +197,26 @@ fn is_remark(words: &[Word<'_>]) -> bool {
     word.gap.ends_with(b" (") && next.gap == b") " && next.meaning.is_verb()
 }
 
+/// Whether the first word is one of these labels, with a colon and a value.
+fn starts_with_label(words: &[Word<'_>], labels: &[&str]) -> bool {
+    let [word, value, ..] = words else { return false };
+    value.gap.starts_with(b":") && labels.iter().any(|label| word.text.eq_ignore_ascii_case(label.as_bytes()))
+}
+
+/// Finds the tool's name in a list of labelled values.
+fn labelled_name<'a>(list: &'a [Word<'a>]) -> Option<&'a Word<'a>> {
+    let find = |labels: &[&str]| (0..list.len()).find(|at| starts_with_label(&list[*at..], labels));
+    if let Some(at) = find(TOOL_LABELS) {
+        return list.get(at + 1);
+    }
+
+    // After the tool itself or its input, `name` is an argument: `Calling tool: greet, name: Ann`.
+    let at = find(NAME_LABELS)?;
+    let follows_details =
+        starts_with_label(list, DETAIL_LABELS) && !list[..at].iter().any(|word| is_data_key(word.text));
+    if at == 0 || follows_details { list.get(at + 1) } else { None }
+}
+
 /// What a sequence of words states.
 #[derive(Default)]
 struct Sentence<'a> {
@@ -229,6 +258,15 @@ impl<'a> Sentence<'a> {
                     sentence.mentions_tool = true
                 }
                 Meaning::Tool if !sentence.mentions_tool => return None,
+                Meaning::Unknown
+                    if sentence.name.is_none() && starts_with_label(&words[at..], NAME_LABELS) => {}
+                Meaning::Unknown
+                    if sentence.name.is_none()
+                        && word.gap != b" "
+                        && starts_with_label(&words[at..], DETAIL_LABELS) =>
+                {
+                    break;
+                }
                 Meaning::Unknown if sentence.name.is_none() => sentence.set_name(word, words[..at].last())?,
                 Meaning::Unknown if follows_name.is_some_and(|name| !name.is_identifier()) => return None,
                 Meaning::Unknown
@@ -276,8 +314,10 @@ impl<'a> Sentence<'a> {
                 .find(|pair| pair[1].gap == b": " && pair[0].text.eq_ignore_ascii_case(label))?;
             Some(&pair[1])
         };
-        let name = value(b"toolname")?;
-        let heading = &words[..words.iter().position(Word::follows_separator)?];
+        let starts_list =
+            |at: &usize| words[*at].follows_separator() || starts_with_label(&words[*at..], NAME_LABELS);
+        let (heading, list) = words.split_at((1..words.len()).find(starts_list)?);
+        let name = labelled_name(list)?;
         let mut sentence = Sentence::read(heading)?;
         if !sentence.mentions_tool || sentence.name.is_some() || sentence.end != heading.last()?.end {
             return None;
@@ -369,17 +409,12 @@ pub fn recognise(record: &RecordView<'_>, found: &mut Observations<'_>) {
     let words = split(line);
     // A name in quotes may start a sentence, so the position after a possible closing quote decides.
     let is_own = |word: &Word<'_>| !is_quoted(line, word.end + 1) || !is_quoted(line, word.end - 1);
-    if Sentence::read_labelled(&words)
-        .is_some_and(|sentence| is_own(&words[0]) && sentence.add(record, found))
-    {
-        return;
-    }
     for (at, word) in words.iter().enumerate() {
         let may_start = at == 0 || word.follows_separator() || is_level(words[at - 1].text);
-        if may_start
-            && Sentence::read(&words[at..])
-                .is_some_and(|sentence| is_own(word) && sentence.add(record, found))
-        {
+        let mut add = |sentence: Option<Sentence<'_>>| {
+            sentence.is_some_and(|sentence| is_own(word) && sentence.add(record, found))
+        };
+        if may_start && (add(Sentence::read_labelled(&words[at..])) || add(Sentence::read(&words[at..]))) {
             return;
         }
         // The rest is a quoted error, or the text of a result.

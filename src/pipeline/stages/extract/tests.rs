@@ -892,6 +892,21 @@ fn label_names_the_tool_of_a_heading() {
 }
 
 #[test]
+fn label_is_no_tool() {
+    for line in [
+        "Tool call completed - name: ship, output: done",
+        "Tool call completed, name: 'ship'",
+        "Tool call completed - id: 7, name: ship",
+        "[shop] Tool call completed | tool_name: ship",
+        "Tool call completed: ship, name: Ann",
+    ] {
+        let counts = run(&Lines::untimed(&format!("{line}\n").repeat(3)));
+        assert_eq!(counts.len(), 3, "{line}: {counts:?}");
+        assert!(counts.iter().all(|count| count.ends_with("call ship")), "{line}: {counts:?}");
+    }
+}
+
+#[test]
 fn audit_sentence_has_its_outcome_after_the_caller() {
     let text = ["ok", "failed (trace 7)", "ok"]
         .map(|end| format!("Tool 'ship' (write) invoked by user ann: {end}\n"));
