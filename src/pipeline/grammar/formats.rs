@@ -22,6 +22,7 @@ mod message;
 mod node;
 pub(crate) mod pairs;
 mod registry;
+mod relayed_level;
 mod rust;
 mod scanner;
 mod single_programs;
@@ -91,6 +92,8 @@ pub fn parse_line(line: &[u8], parsed: &mut ParsedLine) -> bool {
     let matched = dispatch(&mut LineScanner::new(line, parsed, true));
     if !matched {
         parsed.clear();
+    } else if parsed.level == Some(Level::Error) && line.get(parsed.level_text.end) == Some(&b']') {
+        relayed_level::replace_mark(line, parsed);
     }
     matched
 }
