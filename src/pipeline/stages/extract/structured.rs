@@ -6,6 +6,7 @@ use crate::base::event::json::{self, JsonType};
 use crate::base::event::{ErrorClass, Level, RowFlags, Value};
 use crate::base::lexer::ansi;
 use crate::base::lexer::literals::{self, LiteralSet};
+use crate::pipeline::grammar::key_aliases::{KeyRole, role};
 
 use super::duration::{self, DurationUnit};
 use super::nested_fields::{NestedField, name_beside_method};
@@ -595,6 +596,9 @@ pub fn record(record: &RecordView<'_>, found: &mut Observations<'_>) {
         }
         return;
     }
+    if is_document && !ended && is_printed_data(record, &facts) {
+        return;
+    }
     let mut seen = Observation::new(CallFormat::Record, CallPhase::Start);
     (seen.id, seen.session) = (facts.id, record.session());
     seen.wording = Wording::Text(wording(CallFormat::Record, record.text));
@@ -637,6 +641,23 @@ pub fn record(record: &RecordView<'_>, found: &mut Observations<'_>) {
         seen.duration = statement.and_then(duration::find_in_sentence);
     }
     found.add(seen, tool);
+}
+
+/// Whether a document is printed for people, like a model's answer or an example in a prompt: it has several lines, and
+/// nothing that a logger adds to an event.
+fn is_printed_data(record: &RecordView<'_>, facts: &RecordFacts<'_>) -> bool {
+    let text = record.text.trim_ascii();
+    let names_event = facts.method || !facts.event.is_empty() || mentions_tool(record.word(b"type"));
+    if names_event || !text.starts_with(b"{") || !text.contains(&b'\n') {
+        return false;
+    }
+
+    let mut is_logged = false;
+    json::members(text, |member| {
+        is_logged |=
+            matches!(role(&text[member.key.0..member.key.1]), Some(KeyRole::Time(_) | KeyRole::Level(_)));
+    });
+    !is_logged
 }
 
 /// Whether the fields that name the tool are what a sentence about something else acts on: `Searching for tool=drill`.

@@ -907,6 +907,17 @@ fn label_is_no_tool() {
 }
 
 #[test]
+fn printed_proposal_is_no_call() {
+    let calls = |document: serde_json::Value| {
+        run(&Lines { rows: vec![(None, format!("{document:#}"))], engine: false }).len()
+    };
+    assert_eq!(calls(serde_json::json!({"tool": "erase", "args": {"row": 1}})), 0);
+    assert_eq!(calls(serde_json::json!({"action": "call_tool", "tool": "erase"})), 0);
+    assert_eq!(calls(serde_json::json!({"tool": "erase", "duration_ms": 3})), 1);
+    assert_eq!(calls(serde_json::json!({"event": "tool_call", "tool": "erase"})), 1);
+}
+
+#[test]
 fn audit_sentence_has_its_outcome_after_the_caller() {
     let text = ["ok", "failed (trace 7)", "ok"]
         .map(|end| format!("Tool 'ship' (write) invoked by user ann: {end}\n"));
