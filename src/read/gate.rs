@@ -74,8 +74,7 @@ fn read_for_evidence(mut inputs: Inputs, stop: &watch::Sender<bool>) -> Option<R
         return None;
     }
 
-    let request =
-        inputs.into_request("evidence", None, Extent::ToEnd).watches(Expr::parse(ANY_CALL).ok(), None);
+    let request = inputs.into_request("evidence", None, Extent::ToEnd).watches(Expr::parse(ANY_CALL).ok());
     let read = request.sink("unused", json!({ "blackhole": {} })).check().ok()?;
     read.run(ReadOptions::default(), stop).ok()
 }

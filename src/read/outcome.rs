@@ -96,11 +96,6 @@ impl ReadOutcome {
         watch.flat_map(|watch| watch.doubts()).map(|(_, doubt)| doubt).collect()
     }
 
-    /// The number of records that the command's filter has hidden although its pattern is in their fields.
-    pub fn field_matches(&self) -> u64 {
-        self.watch.as_ref().map_or(0, |watch| watch.field_matches())
-    }
-
     /// How each log that is no plain one was read, by its name.
     pub fn layouts(&self) -> Layouts {
         let descriptions = self.progress.layouts.lock().unwrap_or_else(PoisonError::into_inner).clone();

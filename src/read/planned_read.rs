@@ -95,7 +95,7 @@ impl PlannedRead {
         let temporary = downloads.iter().map(|download| download.dir().to_owned()).collect();
         let backlog_limit = seek.into_limit(&self.plan, temporary, stop.subscribe());
         question.is_live = options.extent == Extent::Follow && options.explains_input;
-        let is_watched = options.explains_input || question.check.is_some() || question.filter.is_some();
+        let is_watched = options.explains_input || question.check.is_some();
         if options.explains_input {
             self.plan.watch.ask(&question.fields);
         } else {

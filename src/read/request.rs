@@ -16,7 +16,6 @@ use crate::base::event::field::{depends_on_calls, is_about_calls};
 use crate::base::event::{BoxFuture, Field};
 use crate::base::metrics::MetricsSnapshot;
 use crate::pipeline::engine::Extent;
-use crate::pipeline::engine::input_watch::WatchedFilter;
 use crate::pipeline::expr::{Expr, fields_of};
 use crate::pipeline::plan::web::SharedStages;
 use crate::pipeline::plan::{CheckOptions, Plan, PlannedStage};
@@ -222,9 +221,9 @@ impl LogRequest {
         )
     }
 
-    /// Declares a condition that decides the caller's exit code, and a filter whose near misses it reports.
-    pub fn watches(mut self, check: Option<Expr>, filter: Option<WatchedFilter>) -> LogRequest {
-        (self.context.question.check, self.context.question.filter) = (check, filter);
+    /// Declares a condition that decides the caller's exit code.
+    pub fn watches(mut self, check: Option<Expr>) -> LogRequest {
+        self.context.question.check = check;
         self
     }
 

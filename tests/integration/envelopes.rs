@@ -483,16 +483,40 @@ fn a_followed_log_tells_each_doubt_once() {
 }
 
 #[test]
-fn a_filter_shows_fatal_records_and_points_to_other_fields() {
+fn a_filter_shows_fatal_records_and_searches_fields() {
     let log = "{\"level\":60,\"msg\":\"down\"}\n{\"level\":30,\"msg\":\"retry\",\"err\":{\"code\":\"ECONNREFUSED\"}}\n";
     let shown = |words: &[&str]| run_on(log, words).text().lines().count();
     assert_eq!(shown(&["logs", "--filter", "ERROR|WARN"]), 1);
     assert_eq!(shown(&["logs", "--exclude", "ERROR"]), 2);
     assert_eq!(shown(&["logs", "-w", "--filter", "ECONNREFUSED"]), 1);
+    assert_eq!(shown(&["logs", "--filter", "ECONNREFUSED"]), 1);
+    assert_eq!(shown(&["logs", "--grep", "ECONNREFUSED"]), 1);
+}
 
-    let output = run_on(log, &["logs", "--filter", "ECONNREFUSED"]).assert_stderr_contains("add -w");
-    run_on(log, &["logs", "--grep", "ECONNREFUSED"]).assert_stderr_contains("use --filter with -w");
-    assert_eq!(output.text(), "");
+#[test]
+fn patterns_search_the_fields_as_they_are_printed() {
+    let json = r#"{"level":"info","msg":"request","method":"GET","path":"PATH","ERROR_COUNT":0}"#;
+    let logfmt = r#"level=info msg=request method=GET path="PATH" ERROR_COUNT=0"#;
+    for layout in [json, logfmt] {
+        let log =
+            String::from_iter(["/health", "/mcp", "/health"].map(|path| layout.replace("PATH", path) + "\n"));
+        let shown = |flag: &str, pattern: &str| run_on(&log, &["logs", flag, pattern]).text().lines().count();
+
+        for (pattern, matches) in [
+            ("/health", 2),
+            ("path=/health", 2),
+            ("GET path=/mcp", 1),
+            ("request meth", 3),
+            ("ERROR_COUNT=0", 3),
+            ("ERROR|WARN", 0),
+            ("(?i)error|/MCP", 1),
+            ("msg", 0),
+        ] {
+            assert_eq!(shown("--filter", pattern), matches, "{pattern} in {layout}");
+            assert_eq!(shown("--grep", pattern), matches, "{pattern} in {layout}");
+            assert_eq!(shown("--exclude", pattern), 3 - matches, "{pattern} in {layout}");
+        }
+    }
 }
 
 #[test]

@@ -30,8 +30,8 @@ use gate_fields::FieldWatch;
 use gate_fragments::FragmentWatch;
 pub use row_account::RowAccount;
 use row_account::RowTotals;
+pub use tally::Question;
 use tally::Tally;
-pub use tally::{Question, WatchedFilter};
 
 /// A log of one record that is longer than this is a document of an unknown layout.
 const HUGE_RECORD: u64 = 64 << 10;
@@ -208,11 +208,6 @@ impl InputWatch {
     /// Accepts the signals that the same servers have shown in another read.
     pub fn add_call_evidence(&self, other: &InputWatch) {
         self.gate_calls.add_evidence(&other.gate_calls);
-    }
-
-    /// The number of records that have the pattern of the question's filter only in other fields.
-    pub fn field_matches(&self) -> u64 {
-        self.tally.field_matches()
     }
 
     /// The logs whose selected records all name their deployments, and which are therefore no servers themselves.

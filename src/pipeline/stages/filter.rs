@@ -2,11 +2,12 @@
 //!
 //! * Filtering marks rows and moves nothing.
 //! * A pattern is tried separately on the normalised level (`WARN` also as `WARNING`), the level as written, and the
-//!   whole joined message.
+//!   whole joined message. `grep` and `shown_fields` add the text that `mcpp logs` prints.
 //! * `match` takes a `FATAL` event and a failed tool call for an `ERROR`. `exclude` drops only what it names.
 
 mod context;
 pub(super) mod owned_event;
+mod shown_text;
 
 use std::collections::BTreeSet;
 
@@ -59,6 +60,10 @@ pub struct FilterPatterns {
     pub whole_record: Option<bool>,
     /// Drop events whose level or message matches this regular expression.
     pub exclude: Option<String>,
+    /// Also try `match` and `exclude` on the text that `mcpp logs` prints, with its fields as `key=value`. Default: `false`.
+    pub shown_fields: Option<bool>,
+    /// Keep events in which this regular expression matches the level or the text that `mcpp logs` prints.
+    pub grep: Option<String>,
     /// Keep events for which this expression is true.
     #[serde(rename = "where")]
     pub condition: Option<String>,
@@ -84,6 +89,7 @@ pub struct Filter {
     /// Whether `matching` is tried on the whole record.
     searches_whole: bool,
     exclude: Option<FilterPattern>,
+    grep: Option<FilterPattern>,
     condition: Option<Expr>,
     also: Option<Expr>,
     /// Path of the condition in the settings.
@@ -126,12 +132,17 @@ impl Filter {
         };
         let mut filter = Filter { path, ..Filter::default() };
         let before = diags.findings.len();
+        let searches_shown = patterns.shown_fields == Some(true);
         for (text, key, slot) in [
             (&patterns.matching, "match", &mut filter.matching),
             (&patterns.exclude, "exclude", &mut filter.exclude),
+            (&patterns.grep, "grep", &mut filter.grep),
         ] {
             let Some(text) = text else { continue };
-            match FilterPattern::new(text) {
+            let pattern =
+                if key == "grep" { FilterPattern::verbatim(text) } else { FilterPattern::new(text) };
+            match pattern {
+                Ok(pattern) if searches_shown || key == "grep" => *slot = Some(pattern.with_shown_text()),
                 Ok(pattern) => *slot = Some(pattern),
                 Err(error) => {
                     let (message, help) = regex_error(&error);
@@ -152,7 +163,10 @@ impl Filter {
         if let Some(text) = &patterns.also {
             filter.also = Expr::from_setting(text, settings, ALSO, diags);
         }
-        if patterns.matching.is_none() && patterns.exclude.is_none() && patterns.condition.is_none() {
+        if [&patterns.matching, &patterns.exclude, &patterns.grep, &patterns.condition]
+            .iter()
+            .all(|text| text.is_none())
+        {
             let help = Some("write match:, exclude: or where:".into());
             diags.error(settings.range(), "this filter keeps everything", "nothing to look for", help);
         }
@@ -170,17 +184,7 @@ impl Filter {
             || self.also.as_ref().is_some_and(|also| also.eval(batch, row, &mut scratch.expr))
     }
 
-    /// Whether a row fails only because the pattern is in one of its fields instead of its message.
-    pub fn matches_only_in_fields(&self, batch: &Batch, row: usize, scratch: &mut FilterScratch) -> bool {
-        let Some(pattern) = &self.matching else { return false };
-        batch.rows[row].level.is_none_or(|level| !pattern.levels[level as usize - 1])
-            && pattern.is_in_fields(batch, row, &mut scratch.text)
-            && !self.keeps(batch, row, scratch)
-            && self.meets_condition(batch, row, scratch)
-            && !self.is_excluded(batch, row, scratch)
-    }
-
-    /// The terms of the parsed records that it keeps, or whose fields match.
+    /// The terms of the parsed records that it keeps.
     pub fn search_terms(&self) -> SearchTerms {
         Upstream::terms_of(|upstream| self.requirement(upstream))
     }
@@ -192,10 +196,12 @@ impl Filter {
 
         let mut all = Vec::new();
         all.extend(self.condition.as_ref().map(|condition| condition.requirement(upstream)));
-        if self.matching.is_some() && upstream.schema.has_set_text {
-            all.push(Requirement::Unknown("`set` may change the text".into()));
-        } else {
-            all.extend(self.matching.as_ref().map(FilterPattern::requirement));
+        for pattern in self.matching.iter().chain(&self.grep) {
+            if upstream.schema.has_set_text {
+                all.push(Requirement::Unknown("`set` may change the text".into()));
+            } else {
+                all.push(pattern.requirement());
+            }
         }
         if all.is_empty() {
             return Requirement::Unknown("an exclusion alone needs no literal".into());
@@ -205,7 +211,11 @@ impl Filter {
 
     /// Whether it keeps or drops records by their level, which `extract` may raise.
     pub fn reads_levels(&self) -> bool {
-        self.matching.iter().chain(&self.exclude).any(|pattern| pattern.levels.contains(&true))
+        self.patterns().any(|pattern| pattern.levels.contains(&true))
+    }
+
+    fn patterns(&self) -> impl Iterator<Item = &FilterPattern> {
+        self.matching.iter().chain(&self.exclude).chain(&self.grep)
     }
 
     /// Whether its pattern matches the name of a level.
@@ -216,6 +226,7 @@ impl Filter {
     fn matches(&self, batch: &Batch, row: usize, scratch: &mut FilterScratch) -> bool {
         self.meets_condition(batch, row, scratch)
             && self.has_pattern(batch, row, &mut scratch.text)
+            && self.meets_grep(batch, row, &mut scratch.text)
             && !self.is_excluded(batch, row, scratch)
     }
 
@@ -227,12 +238,21 @@ impl Filter {
         let Some(pattern) = &self.matching else { return true };
         pattern.is_match(batch, row, scratch)
             || self.matches_failed_calls && batch.assigned_value(row, Field::TOOL_ERROR) != Value::Missing
+            || pattern.selects_shown_text(batch, row, scratch)
             || self.searches_whole
                 && (pattern.is_in_text(batch, row, scratch) || pattern.is_in_fields(batch, row, scratch))
     }
 
+    fn meets_grep(&self, batch: &Batch, row: usize, scratch: &mut Vec<u8>) -> bool {
+        let Some(pattern) = &self.grep else { return true };
+        batch.rows[row].level.is_some_and(|level| pattern.levels[level as usize - 1])
+            || pattern.is_in(batch.value_named(row, Field::MESSAGE, "message"), scratch)
+            || pattern.selects_shown_text(batch, row, scratch)
+    }
+
     fn is_excluded(&self, batch: &Batch, row: usize, scratch: &mut FilterScratch) -> bool {
-        self.exclude.as_ref().is_some_and(|pattern| pattern.is_match(batch, row, &mut scratch.text))
+        let Some(pattern) = &self.exclude else { return false };
+        pattern.is_match(batch, row, &mut scratch.text) || pattern.is_in_shown_text(batch, row)
     }
 }
 
@@ -255,19 +275,44 @@ pub struct FilterPattern {
     levels: [bool; Level::ALL.len()],
     /// Its alternatives, if they are a few plain words. In a short text they are found before the regex has started.
     words: Option<Vec<String>>,
+    /// Set if it is also tried on the printed text: the terms that a record with such a match has.
+    shown_terms: Option<SearchTerms>,
 }
 
 impl FilterPattern {
     /// Compiles a pattern; the GNU spelling `\|` is read as `|`.
     pub fn new(text: &str) -> Result<FilterPattern, regex::Error> {
-        let regex = Regex::new(&from_gnu(text))?;
+        FilterPattern::verbatim(&from_gnu(text))
+    }
+
+    fn verbatim(text: &str) -> Result<FilterPattern, regex::Error> {
+        let regex = Regex::new(text)?;
         let levels = Level::ALL.map(|level| {
             regex.is_match(level.as_str().as_bytes()) || level == Level::Warn && regex.is_match(b"WARNING")
         });
         let words = Vec::from_iter(regex.as_str().split('|').map(str::to_owned));
         let are_plain =
             words.len() <= MAX_PLAIN_WORDS && words.iter().all(|word| regex::escape(word) == *word);
-        Ok(FilterPattern { regex, levels, words: are_plain.then_some(words) })
+        Ok(FilterPattern { regex, levels, words: are_plain.then_some(words), shown_terms: None })
+    }
+
+    fn with_shown_text(self) -> FilterPattern {
+        let terms = shown_text::requirement(Requirement::of_pattern(self.regex.as_str())).to_terms();
+        FilterPattern { shown_terms: Some(terms), ..self }
+    }
+
+    fn is_in_shown_text(&self, batch: &Batch, row: usize) -> bool {
+        self.shown_terms.is_some()
+            && shown_text::exceeds_message(batch, row)
+            && shown_text::is_match(&self.regex, self.levels.contains(&true), batch, row)
+    }
+
+    /// Whether the printed text has a match, and the record has the words by which a search finds it.
+    fn selects_shown_text(&self, batch: &Batch, row: usize, scratch: &mut Vec<u8>) -> bool {
+        let Some(terms) = &self.shown_terms else { return false };
+        shown_text::exceeds_message(batch, row)
+            && shown_text::has_terms(terms, batch, row, scratch)
+            && self.is_in_shown_text(batch, row)
     }
 
     /// Whether it matches the level or the message of a row.
@@ -325,7 +370,11 @@ impl FilterPattern {
 
     /// The text or the level that a matching record has.
     fn requirement(&self) -> Requirement {
-        let text = Requirement::of_pattern(self.regex.as_str());
+        let mut text = Requirement::of_pattern(self.regex.as_str());
+        if self.shown_terms.is_some() {
+            text = shown_text::requirement(text);
+        }
+
         let levels =
             BTreeSet::from_iter(Level::ALL.into_iter().filter(|level| self.levels[*level as usize - 1]));
         if levels.is_empty() { text } else { Requirement::Any(vec![text, Requirement::Level(levels)]) }
@@ -388,7 +437,7 @@ impl Map for Filter {
     }
 
     fn prune(&mut self, demand: &mut FieldDemand) {
-        if self.matching.is_some() || self.exclude.is_some() {
+        if self.patterns().next().is_some() {
             demand.read(Field::RAW.name());
         }
         self.condition.iter().chain(&self.also).for_each(|condition| condition.add_demand(demand));
@@ -495,6 +544,20 @@ mod tests {
                 .to_literals()
                 .ok()
                 .map(|needles| needles.to_string());
+            assert_eq!(found.as_deref(), needles, "{pattern}");
+        }
+    }
+
+    #[test]
+    fn a_pattern_for_the_printed_text_needs_no_literal_across_fields() {
+        for (pattern, needles) in [
+            ("ERROR|WARN", Some("\"ERROR\", \"WARN\", level WARN, level ERROR")),
+            ("path=/health", Some("\"health\"")),
+            ("request meth", Some("\"request\"")),
+            ("id=7", None),
+        ] {
+            let requirement = FilterPattern::new(pattern).unwrap().with_shown_text().requirement();
+            let found = requirement.to_literals().ok().map(|needles| needles.to_string());
             assert_eq!(found.as_deref(), needles, "{pattern}");
         }
     }

@@ -114,8 +114,7 @@ impl Analysis<'_> {
         let whole = Period { since, until };
         let inputs = input.resolve_for_report(&input.arguments(Subject::Files), whole)?;
         let gate = self.assertion.map(Assertion::to_record_condition);
-        let mut request =
-            input.to_request(inputs.clone(), "analyze", whole).reads_all_parts().watches(gate, None);
+        let mut request = input.to_request(inputs.clone(), "analyze", whole).reads_all_parts().watches(gate);
         let is_html = self.args.format == ReportFormat::Html;
         let collectors: [_; N] = std::array::from_fn(|at| {
             Collector::new(Totals::new(is_html && at == 0), self.reader.stop.clone())

@@ -22,9 +22,8 @@ use mcpp::base::config::{Diags, Settings};
 use mcpp::base::event::field::is_about_calls;
 use mcpp::base::event::{Field, Level, Nanos, time, unix_now};
 use mcpp::base::telemetry::{Progress, error_chain};
-use mcpp::base::wording::count;
 use mcpp::pipeline::engine::exit_code::{Ending, Shortfall};
-use mcpp::pipeline::engine::input_watch::{UnseenSignal, WatchedFilter};
+use mcpp::pipeline::engine::input_watch::UnseenSignal;
 use mcpp::pipeline::engine::{Extent, SinkErrors};
 use mcpp::pipeline::expr::{Expr, fields_of};
 use mcpp::pipeline::stages::filter::Filter;
@@ -89,11 +88,11 @@ pub struct LogsArgs {
     /// and the log lines around them.
     #[arg(long)]
     pub events: bool,
-    /// Show only records whose level or message matches this regular expression, such as "ERROR|WARN". FATAL records and
+    /// Show only records whose level or text matches this regular expression, such as "ERROR|WARN". FATAL records and
     /// failed tool calls count as ERROR.
     #[arg(long, value_name = "REGEX")]
     pub filter: Option<String>,
-    /// Let --filter search the whole record, with all its fields.
+    /// Let --filter search the whole record, also its hidden fields.
     #[arg(long, short = 'w', requires = "filter")]
     pub whole_record: bool,
     /// Show only the last N matching records, plus their -A, -B and -C context, or `all`.
@@ -102,10 +101,10 @@ pub struct LogsArgs {
     /// Show only records of this level or higher.
     #[arg(long, value_name = "LEVEL")]
     pub level: Option<String>,
-    /// Show only records whose message matches this regular expression.
+    /// Show only records whose level or text matches this regular expression.
     #[arg(long, value_name = "REGEX")]
     pub grep: Option<String>,
-    /// Hide records whose level or message matches this regular expression.
+    /// Hide records whose level or text matches this regular expression.
     #[arg(long, value_name = "REGEX")]
     pub exclude: Option<String>,
     /// Show only events of this tool.
@@ -387,27 +386,8 @@ impl LogsArgs {
         let fields = self.condition_fields().chain(reads_level.then(|| Field::LEVEL.name().to_owned()));
         let check = self.fail_on.as_deref().and_then(|condition| Expr::parse(condition).ok());
 
-        let request = request.reads_fields(fields).watches(check, self.watched_filter());
+        let request = request.reads_fields(fields).watches(check);
         if self.format == LogFormat::Json { request.reads_all_parts() } else { request }
-    }
-
-    /// The filter of `--filter` or else of `--grep`, whose pattern the user may expect to match any printed field.
-    fn watched_filter(&self) -> Option<WatchedFilter> {
-        if self.whole_record || self.input.quiet {
-            return None;
-        }
-        if self.filter.is_some() {
-            return Some(WatchedFilter {
-                filter: self.build_filter()?,
-                advice: "--filter searches levels and messages; add -w",
-            });
-        }
-
-        let as_filter = LogsArgs { filter: Some(self.grep.clone()?), grep: None, ..self.clone() };
-        Some(WatchedFilter {
-            filter: as_filter.build_filter()?,
-            advice: "--grep searches messages; use --filter with -w",
-        })
     }
 
     /// Whether to hide emitted tool call events. They are kept if a flag refers to tools, and in exports, which may be
@@ -427,10 +407,13 @@ impl LogsArgs {
         if !conditions.is_empty() {
             filter.insert("where".to_owned(), json!(flags.add_conditions(&conditions)));
         }
-        for (key, regex) in [("match", &self.filter), ("exclude", &self.exclude)] {
+        for (key, regex) in [("match", &self.filter), ("exclude", &self.exclude), ("grep", &self.grep)] {
             if let Some(regex) = regex {
                 filter.insert(key.to_owned(), json!(regex));
             }
+        }
+        if self.filter.is_some() || self.exclude.is_some() {
+            filter.insert("shown_fields".to_owned(), json!(true));
         }
         if self.whole_record {
             filter.insert("whole_record".to_owned(), json!(true));
@@ -466,9 +449,6 @@ impl LogsArgs {
                 format!("unknown level '{level}'; expected trace, debug, info, warn, error or fatal")
             })?;
             conditions.push(("--level", level, format!("level >= {known}")));
-        }
-        if let Some(grep) = &self.grep {
-            conditions.push(("--grep", grep, format!("message matches {}", quoted(grep))));
         }
         if let Some(tool) = &self.tool {
             conditions.push(("--tool", tool, format!("tool.name == {}", quoted(tool))));
@@ -661,13 +641,6 @@ fn show(args: &LogsArgs, inputs: Inputs, period: Period, env: LogsEnvironment) -
         let notes =
             if explains_input && !args.follow { outcome.notes() } else { outcome.doubts_about_check() };
         notes.iter().for_each(|note| print_notice(note));
-        if outcome.field_matches() > 0
-            && !(explains_input && args.follow)
-            && let Some(WatchedFilter { advice, .. }) = args.watched_filter()
-        {
-            let records = count(outcome.field_matches(), "other record");
-            print_notice(&format!("{advice} to find it in the fields of {records}"));
-        }
     }
     if env.terminal && !args.follow {
         explain_output(args, env, &outcome);
@@ -751,12 +724,7 @@ fn explain_output(args: &LogsArgs, env: LogsEnvironment, outcome: &ReadOutcome) 
 
     if args.uses_default_tail(env) && shown > DEFAULT_TAIL as u64 {
         print_tail_hint(args, env);
-    } else if shown == 0
-        && (read > 0 || has_skipped)
-        && has_pattern
-        && outcome.field_matches() == 0
-        && !args.input.quiet
-    {
+    } else if shown == 0 && (read > 0 || has_skipped) && has_pattern && !args.input.quiet {
         let lines = if has_skipped { "the".to_owned() } else { read.to_string() };
         print_notice(&format!(
             "none of {lines} lines matches; patterns are case-sensitive unless they start with (?i)"

@@ -1,7 +1,7 @@
 //! Counts the records that could change a command's answer although it does not show them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::doubt::{Doubt, Suspicion};
@@ -12,7 +12,6 @@ use crate::base::event::level::LevelScales;
 use crate::base::event::{Batch, Field, NO_TIME, Nanos, Row, RowFlags, Value};
 use crate::base::text::human::blank_controls;
 use crate::pipeline::expr::{EvalScratch, Expr};
-use crate::pipeline::stages::filter::{Filter, FilterScratch};
 
 /// Limit on the facts about logs that a read without an end keeps.
 const MAX_LIVE_ENTRIES: usize = 50_000;
@@ -28,19 +27,8 @@ pub struct Question {
     pub until: Option<Nanos>,
     /// A condition that decides its exit code.
     pub check: Option<Expr>,
-    /// A filter whose pattern may have been meant for the other fields too.
-    pub filter: Option<WatchedFilter>,
     /// Whether the read has no end, so that each doubt is logged when it first arises.
     pub is_live: bool,
-}
-
-/// A filter that does not search all fields.
-#[derive(Clone, Debug)]
-pub struct WatchedFilter {
-    /// The filter.
-    pub filter: Filter,
-    /// What it searches, and the flags that search everything.
-    pub advice: &'static str,
 }
 
 /// The doubts of a run.
@@ -52,7 +40,6 @@ pub(super) struct Tally {
     logs: Mutex<DoubtsByLog>,
     /// Whether a record meets the check if it was misread, whatever its log shows later.
     affects_check: AtomicBool,
-    field_matches: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -120,20 +107,6 @@ impl Tally {
                 tracing::warn!("{}", doubt.describe(name, rows.len() as u64, example));
             }
             *records += rows.len() as u64;
-        }
-
-        if let Some(WatchedFilter { filter, advice }) = &self.question.filter {
-            let mut scratch = FilterScratch::default();
-            let rows = (0..batch.rows.len()).filter(|at| {
-                self.is_record(&batch.rows[*at]) && filter.matches_only_in_fields(batch, *at, &mut scratch)
-            });
-            let count = rows.count() as u64;
-            if self.field_matches.fetch_add(count, Ordering::Relaxed) == 0
-                && count > 0
-                && self.question.is_live
-            {
-                tracing::warn!("{advice} to find it in the fields of other records too");
-            }
         }
     }
 
@@ -241,10 +214,6 @@ impl Tally {
             || logs.suspects.iter().any(|(log, suspicion)| {
                 logs.evidence.get(log).is_some_and(|shown| shown.confirms(*suspicion))
             })
-    }
-
-    pub(super) fn field_matches(&self) -> u64 {
-        self.field_matches.load(Ordering::Relaxed)
     }
 
     /// Each doubt with the name of its log.

@@ -40,6 +40,7 @@ fn dependence(args: &LogsArgs) -> Dependence {
     let selects_by_calls = args.tools != ToolDetail::Off
         || args.tool.is_some()
         || args.level.is_some()
+        || args.exclude.is_some()
         || args.context_counts() != (0, 0)
         || args.condition_fields().any(|name| depends_on_calls(&name))
         || args.build_filter().is_some_and(|filter| filter.reads_levels());

@@ -29,7 +29,7 @@ fn flags_become_a_pipeline() {
     assert_eq!(pipeline["sources"], json!({ "input": { "file": { "paths": ["a.log"] } } }));
     let filter = json!({
         "where": "level >= WARN and tool.name == \"read\\\"file\"",
-        "match": "ERROR|WARN", "before": 1, "after": 2,
+        "match": "ERROR|WARN", "shown_fields": true, "before": 1, "after": 2,
     });
     assert_eq!(pipeline["stages"][2]["filter"], filter);
 }
@@ -49,7 +49,7 @@ fn fail_on_is_a_sink_that_sees_the_whole_period() {
     let filtered =
         pipeline(&["--fail-on", "level >= ERROR", "--filter", "INFO", "--until", "2026-01-27"], PIPED);
     assert!(filtered["stages"][2]["period"].is_object());
-    assert_eq!(shown(&filtered), json!({ "match": "INFO", "also": "level >= ERROR" }));
+    assert_eq!(shown(&filtered), json!({ "match": "INFO", "shown_fields": true, "also": "level >= ERROR" }));
 }
 
 #[test]
