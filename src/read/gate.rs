@@ -1,5 +1,7 @@
 //! Judges whether a read lets a gate pass that has found no match.
 
+use std::path::Path;
+
 use serde_json::json;
 use tokio::sync::watch;
 
@@ -11,6 +13,7 @@ use crate::base::wording::count;
 use crate::pipeline::engine::Extent;
 use crate::pipeline::engine::input_watch::UnseenSignal;
 use crate::pipeline::expr::Expr;
+use crate::pipeline::sources::shared::path_patterns::is_pipe;
 
 /// The condition that is watched while logs are read only for their evidence.
 const ANY_CALL: &str = "exists(tool.call)";
@@ -69,7 +72,11 @@ impl ReadOutcome {
 
 /// `None` if the inputs cannot be read again, which leaves the gate without that evidence.
 fn read_for_evidence(mut inputs: Inputs, stop: &watch::Sender<bool>) -> Option<ReadOutcome> {
-    inputs.list.retain(|input| !matches!(input, Input::Stdin | Input::UnreachableEngine));
+    inputs.list.retain(|input| match input {
+        Input::Stdin | Input::UnreachableEngine => false,
+        Input::Files(pattern) => !is_pipe(Path::new(pattern)),
+        Input::Archive(_) | Input::Desktop(_) | Input::Deployments(_) => true,
+    });
     if inputs.list.is_empty() {
         return None;
     }

@@ -21,6 +21,33 @@ fn assert_messages(events: &[Value], expected: &[&str]) {
     assert_eq!(found, expected);
 }
 
+fn make_pipe(dir: &Path, name: &str) -> String {
+    let path = dir.join(name);
+    rustix::fs::mkfifoat(rustix::fs::CWD, &path, rustix::fs::Mode::RWXU).unwrap();
+    path.to_str().unwrap().to_owned()
+}
+
+#[test]
+fn pipes_are_merged_like_files() {
+    let line = |second: u32| format!("2026-05-04T15:00:0{second}Z INFO step {second}\n");
+    for flags in [&[][..], &["--no-unwrap"][..]] {
+        let dir = test_dir();
+        let pipe = make_pipe(dir.path(), "api.log");
+        let process = json_of(&pipe).args(["/dev/stdin"]).args(flags).stdin(line(1) + &line(3)).start();
+        std::fs::write(&pipe, line(0) + &line(2)).unwrap();
+
+        assert_eq!(process.wait().assert_code(0).messages(), ["step 0", "step 1", "step 2", "step 3"]);
+    }
+}
+
+#[test]
+fn following_a_pipe_names_the_remedy() {
+    let dir = test_dir();
+    let pipe = make_pipe(dir.path(), "api.log");
+    let process = json_of(&pipe).args(["--follow"]).start();
+    wait_until("the remedy", || process.stderr_so_far().contains("send it to standard input"));
+}
+
 /// A pipeline that follows `input` into `out.ndjson`. Its lanes are fixed, so its memory does not depend on the cores.
 fn follow_pipeline(dir: &Path, source: &Value) -> String {
     let pipeline = json!({

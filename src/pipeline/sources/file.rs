@@ -20,7 +20,7 @@ use crate::mcp::desktop::server_of_log;
 use crate::pipeline::sources::shared::decode::template_of;
 use crate::pipeline::sources::shared::exports::UnwrappedFiles;
 use crate::pipeline::sources::shared::file_reader::{self, FileTarget, PathsProvider, ReadOptions};
-use crate::pipeline::sources::shared::path_patterns::{PathPatterns, longest, validate_line_limit};
+use crate::pipeline::sources::shared::path_patterns::{PathPatterns, is_pipe, longest, validate_line_limit};
 use crate::pipeline::sources::shared::{
     RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, text_schema,
 };
@@ -130,9 +130,18 @@ impl Source for FileSource {
         shutdown: Shutdown,
     ) -> BoxFuture<'static, Result<(), SourceError>> {
         mode.once |= !self.follow;
-        let missing = self.files.paths.missing();
+        // A pipeline saves positions, which a temporary copy of a pipe cannot keep.
+        let is_command = sender.exports().is_some() || sender.date_test().is_none();
+        let pipes = if mode.once && is_command { self.files.paths.pipes() } else { Vec::new() };
+        let mut missing = self.files.paths.missing();
+        missing.retain(|name| !pipes.iter().any(|pipe| pipe.as_path() == Path::new(name)));
+        let is_hopeless = mode.once || missing.iter().all(|name| is_pipe(Path::new(name)));
         // A missing file with a saved position may continue in a rotated file.
-        if mode.once && missing.len() == self.files.paths.count() && sender.unclaimed().is_empty() {
+        if is_hopeless
+            && !missing.is_empty()
+            && missing.len() == self.files.paths.count()
+            && sender.unclaimed().is_empty()
+        {
             let message = missing.iter().map(|name| describe_missing(name)).collect::<Vec<_>>().join("; ");
             sender.ready();
             return Box::pin(async { Err(SourceError::Nothing(message)) });
@@ -145,7 +154,7 @@ impl Source for FileSource {
             tracing::warn!(
                 "{}{}",
                 describe_missing(name),
-                if mode.once { "" } else { "; waiting for it to appear" }
+                if mode.once || is_pipe(Path::new(name)) { "" } else { "; waiting for it to appear" }
             );
         }
         if let Some(warning) = self.selection_warning() {
@@ -161,9 +170,12 @@ impl Source for FileSource {
                 let failed = &sender.progress().read.failed;
                 failed.add(u64::from(finder.paths.failure().is_some() && is_all_found));
                 let encoding = finder.options.encoding;
-                finder.unwrapped = sender.exports().map(|options| {
-                    UnwrappedFiles::new(paths, options, encoding, sender.progress(), &shutdown)
-                });
+                let options = sender.exports();
+                if options.is_some() || !pipes.is_empty() {
+                    let files =
+                        UnwrappedFiles::new(paths, &pipes, options, encoding, sender.progress(), &shutdown);
+                    finder.unwrapped = Some(files);
+                }
             }
             file_reader::run(Box::new(finder), &patterns, longest, &sender, mode, shutdown)?;
             sender.confirm_last_read();
@@ -183,8 +195,12 @@ fn describe_missing(name: &str) -> String {
         format!("no file matches {name}")
     } else if path.is_dir() {
         format!("{name} is a directory; use '{}/*' to read the files in it", name.trim_end_matches('/'))
+    } else if is_pipe(path) {
+        format!(
+            "{name} is a pipe, which cannot be followed or resumed; send it to standard input, and read that with `-` or the `stdin` source"
+        )
     } else if path.exists() {
-        format!("{name} is not a regular file; use standard input to read from a pipe")
+        format!("{name} is not a regular file; send its text to standard input")
     } else {
         format!("no such file: {name}")
     }

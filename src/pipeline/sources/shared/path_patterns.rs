@@ -3,6 +3,7 @@
 mod expansion;
 
 use std::collections::{BTreeSet, HashSet};
+use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Component, Path, PathBuf};
 
 use glob::Pattern;
@@ -136,6 +137,7 @@ impl PathPatterns {
                 full.to_str().zip(base.to_str()).and_then(|(full, base)| full.strip_prefix(base))
                 && Path::new(text).is_relative()
                 && !full.is_file()
+                && !is_pipe(&full)
             {
                 full = (Pattern::escape(&base.to_string_lossy()) + own).into();
             }
@@ -327,6 +329,17 @@ impl PathPatterns {
         self.include.iter().map(String::as_str).filter(|text| !has_match(text)).collect()
     }
 
+    /// The pipes that are named, each once. A glob matches none, because it may have no writer.
+    pub(crate) fn pipes(&self) -> Vec<PathBuf> {
+        let mut pipes = Vec::new();
+        for path in self.include.iter().map(PathBuf::from) {
+            if is_pipe(&path) && !pipes.contains(&path) {
+                pipes.push(path);
+            }
+        }
+        pipes
+    }
+
     /// The matching files that are not excluded, found lazily.
     pub(crate) fn files(&self) -> impl Iterator<Item = PathBuf> {
         let found = self.include.iter().flat_map(|text| {
@@ -351,6 +364,11 @@ impl PathPatterns {
     pub(crate) fn describe(&self) -> String {
         self.include.join(", ")
     }
+}
+
+/// Whether a path leads to a pipe, such as the shell's `<(…)`.
+pub(crate) fn is_pipe(path: &Path) -> bool {
+    path.metadata().is_ok_and(|found| found.file_type().is_fifo())
 }
 
 /// Whether the components of a pattern may match those of a path, for some values in place of [`ANY_VALUE`].

@@ -1,4 +1,4 @@
-//! Replaces the exports and bundles among a source's files by temporary files of lines.
+//! Replaces the exports, bundles and pipes among a source's files by temporary files of lines.
 //!
 //! A member's name decides only the last part of its path, and links are skipped, so a bundle cannot write elsewhere.
 
@@ -9,6 +9,9 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::fs::{Mode, OFlags};
+use rustix::io::Errno;
 use tempfile::TempDir;
 
 use super::{Export, ExportOptions, HEAD_BYTES, report_damage};
@@ -45,9 +48,11 @@ pub(crate) struct UnwrappedFiles {
 
 impl UnwrappedFiles {
     /// Converts the files that need it. Failures are logged and counted; a file that cannot be opened is left to the reader.
+    /// Without `options`, it only copies the pipes.
     pub(crate) fn new(
         paths: Vec<PathBuf>,
-        options: ExportOptions,
+        pipes: &[PathBuf],
+        options: Option<ExportOptions>,
         encoding: TextEncoding,
         progress: &Progress,
         shutdown: &Shutdown,
@@ -66,6 +71,9 @@ impl UnwrappedFiles {
         for path in paths {
             work.add(&path, &path.to_string_lossy(), 0);
         }
+        for pipe in pipes {
+            work.add_pipe(pipe);
+        }
 
         let mut files = work.files;
         files.paths.shared_sort();
@@ -83,7 +91,7 @@ struct Unwrapping<'a> {
     folders: HashMap<String, PathBuf>,
     members: usize,
     room: u64,
-    options: ExportOptions,
+    options: Option<ExportOptions>,
     encoding: TextEncoding,
     progress: &'a Progress,
     shutdown: &'a Shutdown,
@@ -95,6 +103,36 @@ struct Interruptible<'a, R>(R, &'a Shutdown);
 impl<R: Read> Read for Interruptible<'_, R> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         if *self.1.borrow() { Err(io::Error::other("interrupted")) } else { self.0.read(buf) }
+    }
+}
+
+/// How long a read of a silent pipe waits, which is the delay after Ctrl-C.
+const PIPE_PATIENCE: Timespec = Timespec { tv_sec: 0, tv_nsec: 100_000_000 };
+
+/// A pipe whose reads end with [`io::ErrorKind::Interrupted`] while it is silent, so that a copy can stop.
+struct PatientPipe(File);
+
+impl PatientPipe {
+    /// Does not wait for a writer.
+    fn open(path: &Path) -> io::Result<PatientPipe> {
+        let pipe =
+            rustix::fs::open(path, OFlags::RDONLY | OFlags::NONBLOCK | OFlags::CLOEXEC, Mode::empty())?;
+        Ok(PatientPipe(File::from(pipe)))
+    }
+}
+
+impl Read for PatientPipe {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        // Before its first writer, a named pipe reads as ended, but is not ready.
+        let ready = poll(&mut [PollFd::new(&self.0, PollFlags::IN)], Some(&PIPE_PATIENCE))?;
+        if ready == 0 {
+            return Err(io::ErrorKind::Interrupted.into());
+        }
+
+        match rustix::io::read(&self.0, buf) {
+            Err(Errno::AGAIN) => Err(io::ErrorKind::Interrupted.into()),
+            done => Ok(done?),
+        }
     }
 }
 
@@ -123,8 +161,22 @@ impl Unwrapping<'_> {
         self.files.replaced.insert(path.to_owned());
     }
 
+    /// Copies a pipe to its end, and adds the copy like any file.
+    fn add_pipe(&mut self, path: &Path) {
+        let name = path.to_string_lossy();
+        let copied =
+            PatientPipe::open(path).and_then(|pipe| self.add_member(name.to_string(), pipe, None, 0));
+        if let Err(error) = copied
+            && !*self.shutdown.borrow()
+        {
+            report_damage(&name, &error, self.progress);
+        }
+        self.files.replaced.insert(path.to_owned());
+    }
+
     /// Returns `false` for an ordinary log.
     fn replace(&mut self, path: &Path, name: &str, depth: usize) -> io::Result<bool> {
+        let Some(options) = self.options.clone() else { return Ok(false) };
         let shutdown = self.shutdown;
         let open_as = |encoding| {
             let text = decompress_stream(File::open(path)?, encoding)?;
@@ -197,7 +249,7 @@ impl Unwrapping<'_> {
             if bundle.into_inner().1 < TAR_BLOCK {
                 return Err(io::Error::other("it is cut; copy it again"));
             }
-        } else if let Some(export) = Export::detect(&head, &self.options) {
+        } else if let Some(export) = Export::detect(&head, &options) {
             let text = open_as(self.encoding)?;
             let (lines, mut file) = self.create(name)?;
             if !self.encoding.is_utf8() {
@@ -209,7 +261,7 @@ impl Unwrapping<'_> {
                 name,
                 text,
                 BufWriter::with_capacity(256 << 10, file),
-                self.options.clone(),
+                options.clone(),
                 self.progress,
             )?;
         } else {
