@@ -45,7 +45,7 @@ pub struct ParseOptions {
     pub regex: Option<String>,
     /// A simpler alternative to `regex`: text with placeholders, such as `<timestamp> <level> [<logger>] <message>`.
     /// `<name>` captures up to the next literal text, `<name:int>` adds a type and `<_>` skips text. A final
-    /// placeholder captures the rest.
+    /// placeholder captures the rest. A time is taken whole, also one with blanks.
     pub pattern: Option<String>,
     /// A grok pattern such as `%{IP:peer} %{INT:size:int}`, or a list of which the first match counts; see
     /// [Grok](stages.md#grok).

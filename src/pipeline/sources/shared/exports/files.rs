@@ -257,13 +257,9 @@ impl Unwrapping<'_> {
                 file.write_all("\u{feff}".as_bytes())?;
             }
             self.files.paths.push(lines);
-            export.convert(
-                name,
-                text,
-                BufWriter::with_capacity(256 << 10, file),
-                options.clone(),
-                self.progress,
-            )?;
+            export.convert(name, text, BufWriter::with_capacity(256 << 10, &file), options, self.progress)?;
+            // It shows the zone of the times, and completes the dates that lack a year.
+            file.set_modified(path.metadata()?.modified()?)?;
         } else {
             return Ok(false);
         }
