@@ -73,14 +73,18 @@ fn time_level_message_and_objects_are_found_in_every_form_and_order() {
 
 #[test]
 fn a_log_of_requests_has_times_and_no_message() {
-    let to_row = |minute: usize| json!({ "time_local": format!("04/May/2026:15:{minute:02}:00 +0000"), "request": format!("GET /{minute} HTTP/1.1") });
-    let rows = Vec::from_iter((0..9).map(to_row));
+    for (key, text, level) in
+        [("request", "GET /", None), ("client", "Mozilla/5.0 (X11) Firefox/", Some("info"))]
+    {
+        let to_row = |minute: usize| json!({ "time_local": format!("04/May/2026:15:{minute:02}:00 +0000"), key: format!("{text}{minute}"), "level": level });
+        let rows = Vec::from_iter((0..9).map(to_row));
 
-    let events = run_on(&to_lines(&rows), &["logs"]).assert_no_stderr().json();
-    assert_eq!(
-        json!([events[8]["timestamp"], events[8]["message"]]),
-        json!([time(480), rows[8].to_string()])
-    );
+        let events = run_on(&to_lines(&rows), &["logs"]).assert_no_stderr().json();
+        assert_eq!(
+            json!([events[8]["timestamp"], events[8]["message"]]),
+            json!([time(480), rows[8].to_string()])
+        );
+    }
 }
 
 #[test]

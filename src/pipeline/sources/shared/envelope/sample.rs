@@ -541,10 +541,21 @@ fn message_candidates(records: &[SampledRecord<'_>]) -> Vec<String> {
     if !named.is_empty() && (has_levels || best_time(records).is_some()) {
         named.into_iter().cloned().collect()
     } else if has_levels {
-        others.into_iter().filter(|name| sentences_in(records, name) > 1).cloned().collect()
+        let is_message = |name: &&String| {
+            let values = records.iter().filter_map(|record| value_of(record, name));
+            sentences_in(records, name) > 1
+                && 2 * values.filter(|value| is_user_agent(value)).count() < records.len()
+        };
+        others.into_iter().filter(is_message).cloned().collect()
     } else {
         Vec::new()
     }
+}
+
+/// Whether a text starts with a product and its version, as `Mozilla/5.0` does.
+fn is_user_agent(text: &[u8]) -> bool {
+    let first_word = text.split(|byte| *byte == b' ').next().unwrap_or_default();
+    first_word.windows(2).any(|pair| pair[0] == b'/' && pair[1].is_ascii_digit())
 }
 
 /// The records' message or other text, if it is a single line of a stack trace in some. An application would keep its trace in

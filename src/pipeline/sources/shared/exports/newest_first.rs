@@ -5,7 +5,7 @@ use std::io::{self, BufRead};
 use super::pieces::{MAX_RECORD, Piece, PieceSink, VerbatimRows, read_line};
 use crate::base::event::envelope::EnvelopeFields;
 use crate::base::event::time_resolution::{ZoneState, resolve};
-use crate::base::event::{NO_TIME, Nanos, time};
+use crate::base::event::{NO_TIME, time};
 use crate::base::lexer::short_text::{lossy_str, split_lines};
 use crate::base::lexer::timestamp::{LineTime, parse_time, parse_time_prefix};
 use crate::base::sorting::SharedSort as _;
@@ -56,15 +56,20 @@ impl TimePlace {
         (!matches!(time, LineTime::OfDay(_))).then_some(time)
     }
 
-    fn times_in(&self, rows: &[&[u8]]) -> Vec<Nanos> {
+    /// Whether the times fall; `None` if they do not change. One step back is a clock's, or that of two joined logs.
+    fn falls_in(&self, rows: &[&[u8]]) -> Option<bool> {
         let mut state = ZoneState::default();
-        let times = rows.iter().filter_map(|row| self.read(row));
-        times.filter_map(|found| resolve(found, NO_TIME, time::process_start(), None, &mut state).0).collect()
+        let to_time = |found| resolve(found, NO_TIME, time::process_start(), None, &mut state).0;
+        let times = Vec::from_iter(rows.iter().filter_map(|row| self.read(row)).filter_map(to_time));
+
+        let rises = times.windows(2).filter(|pair| pair[0] < pair[1]).count();
+        let falls = times.windows(2).filter(|pair| pair[0] > pair[1]).count();
+        (rises + falls > 0).then_some(falls > 1 && falls > 3 * rises)
     }
 }
 
 impl NewestFirst {
-    /// Decides by the first lines. One step back in time is a clock's, or that of two joined logs.
+    /// Decides by the first lines.
     pub(super) fn detect(head: &[u8], named: &EnvelopeFields) -> Option<NewestFirst> {
         let rows = Vec::from_iter(split_lines(head).take(SAMPLE_LINES));
         let places = match &named.time {
@@ -76,17 +81,17 @@ impl NewestFirst {
                 .find(|all| !all.is_empty())?,
         };
 
-        for place in places {
-            let times = place.times_in(&rows);
-            let rises = times.windows(2).filter(|pair| pair[0] < pair[1]).count();
-            let falls = times.windows(2).filter(|pair| pair[0] > pair[1]).count();
-            if rises + falls > 0 {
-                let is_reversed = falls > 1 && falls > 3 * rises;
-                return is_reversed
-                    .then(|| NewestFirst { time: place, form: SampledForm::infer(&rows, named) });
-            }
+        // The sample's form takes longer to find, and most logs do not need it.
+        if !places.iter().any(|place| place.falls_in(&rows) == Some(true)) {
+            return None;
         }
-        None
+
+        let form = SampledForm::infer(&rows, named);
+        let time = match form.as_ref().and_then(|form| form.time.clone()) {
+            Some(name) => TimePlace::Field(name),
+            None => places.into_iter().find(|place| place.falls_in(&rows).is_some())?,
+        };
+        time.falls_in(&rows)?.then_some(NewestFirst { time, form })
     }
 
     /// Reads all lines. One without a time belongs to the line before it.
