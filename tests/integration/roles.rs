@@ -148,3 +148,35 @@ fn a_record_with_very_many_keys_keeps_its_roles() {
     let event = &run_on(&to_lines(&[row]), &["logs"]).json()[0];
     assert_eq!(json!([event["level"], event["a31999"]]), json!(["ERROR", 31_999]));
 }
+
+#[test]
+fn the_message_goes_with_the_field_that_had_it() {
+    let text = r#"ann has \"paid\""#;
+    for (members, name) in [
+        (format!(r#""level":"info","event_message":"{text}""#), "event_message"),
+        (format!(r#""out":"{} INFO {text}""#, time(0)), "out"),
+        (format!(r#""a":{{"out":"{} INFO {text}","n":1}}"#, time(0)), "a.out"),
+    ] {
+        let run = |stage: Value| {
+            let dir = test_dir();
+            write_file(dir.path(), "shop.log", format!(r#"{{"time":"{}","user":"bob",{members}}}"#, time(0)));
+            let pipeline = json!({
+                "sources": { "in": { "file": { "paths": ["shop.log"] } } },
+                "stages": [{ "parse": "auto" }, stage],
+                "sinks": { "out": { "console": { "format": "json" } } },
+            });
+            mcpp(["run", "--once", &write_file(dir.path(), "app.yaml", pipeline.to_string())])
+                .output()
+                .json()
+                .remove(0)
+        };
+
+        for stage in [json!({ "drop": "user" }), json!({ "rename": { name: "text" } })] {
+            assert_eq!(run(stage)["message"], r#"ann has "paid""#, "{members}");
+        }
+        for stage in [json!({ "drop": name }), json!({ "set": { name: 1 } })] {
+            let event = run(stage).to_string();
+            assert!(event.contains("bob") && !event.contains("paid"), "{event}");
+        }
+    }
+}

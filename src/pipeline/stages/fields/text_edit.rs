@@ -17,6 +17,7 @@ mod tests;
 use super::field_path::store_member;
 use super::record_fields;
 use crate::base::event::{Batch, Cell, Field, RecordField, RowFlags, Span, Value, json};
+use crate::base::masking::mask::UnescapedLayers;
 use field_change::{Evidence, FieldChange, has_envelope};
 use place_search::{PlaceSearch, TextRole};
 use splice::SplicedText;
@@ -97,6 +98,7 @@ impl TextEditor {
         }
 
         let record = batch.rows[row];
+        let loses_message = self.has_changed_field_of_message(batch, row);
         self.search.line =
             batch.inner_lines.raw_of(&record).or(batch.inner_lines.is_empty().then_some(record.raw));
         self.edit_texts(batch, row);
@@ -105,6 +107,35 @@ impl TextEditor {
             self.edit_inner_pairs(batch, row);
             self.edit_texts(batch, row);
         });
+        if loses_message {
+            batch.rows[row].message = Span::EMPTY;
+        }
+    }
+
+    /// Whether unwrapping has copied the message from a field, and no field has it any more.
+    fn has_changed_field_of_message(&self, batch: &Batch, row: usize) -> bool {
+        let record = &batch.rows[row];
+        if !record.flags.has(RowFlags::SEARCHED_WHOLE)
+            || record.message != self.message
+            || self.message.is_computed()
+        {
+            return false;
+        }
+
+        let mut scratch = Vec::new();
+        let message = batch.text.plain(record.message, &mut scratch);
+        let first_line = message.trim_ascii().split(|byte| *byte == b'\n').next().unwrap_or_default();
+        let mut layers = UnescapedLayers::default();
+        let mut has_message = |value: Cell| {
+            let (Cell::Text(span) | Cell::Json(span)) = value else { return false };
+            let mut is_found = false;
+            layers.for_each_layer(batch.text.stored(span), span.is_escaped(), |layer, _| {
+                is_found |= memchr::memmem::find(layer, first_line).is_some();
+            });
+            is_found
+        };
+        self.changes.iter().any(|change| has_message(change.old))
+            && !batch.record_fields(record).iter().any(|field| has_message(field.value))
     }
 
     /// The stages keep the order of the pairs, and append new ones.
