@@ -720,6 +720,17 @@ impl ContainerCalls {
                 offer(2 + u8::from(call.name == name) + 2 * u8::from(same_id), CallSlot::Open(at));
             }
         }
+        // `parse` holds a line until the next one of its stream, so it may arrive after the end of its call.
+        let surrounding =
+            self.done.iter().enumerate().rev().take_while(|(_, call)| call.last_seq > record.key.seq);
+        for (at, call) in surrounding {
+            if call.place.key.seq < record.key.seq
+                && call.matches_name(name)
+                && !call.reported_by(seen.format)
+            {
+                offer(6, CallSlot::Done(at));
+            }
+        }
         if seen.phase == CallPhase::Call {
             for (at, call) in self.done.iter().enumerate() {
                 if !call.stub
