@@ -27,9 +27,31 @@ fn name(choices: &mut Choices) -> String {
     (0..4 + choices.below(5)).map(|_| choices.pick(&['b', 'f', 'k', 'o', 'q', 'u', 'w', 'z'])).collect()
 }
 
-/// The time of a line in a log that has begun at `start`.
-fn time(start: DateTime<Utc>, number: usize, is_epoch: bool) -> Value {
-    let time = start + TimeDelta::milliseconds(number as i64);
+/// A time for each line of a log, at which a prompt shipper would have read it.
+fn read_times(log: &str) -> Vec<DateTime<Utc>> {
+    let records =
+        run_on(log, &["query", "where exists(timestamp) | fields timestamp, raw", "--format=json"]).json();
+    let mut starts = records
+        .iter()
+        .filter_map(|record| {
+            Some((
+                record["raw"].as_str()?.lines().next()?,
+                record["timestamp"].as_str()?.parse::<DateTime<Utc>>().ok()?,
+            ))
+        })
+        .peekable();
+
+    let mut now = starts.peek().map_or("2026-03-10T03:00:00Z".parse().unwrap(), |(_, time)| *time);
+    let read = |line| {
+        let own = starts.next_if(|(first, _)| *first == line).map(|(_, time)| time);
+        now = own.unwrap_or(now).max(now) + TimeDelta::milliseconds(1);
+        now
+    };
+    log.lines().map(read).collect()
+}
+
+fn time(times: &[DateTime<Utc>], number: usize, is_epoch: bool) -> Value {
+    let time = times[number];
     if is_epoch {
         json!(time.timestamp_millis())
     } else {
@@ -42,13 +64,13 @@ fn nested(names: &[String], value: Value) -> Value {
 }
 
 /// One record for each line, with random names.
-fn to_records(log: &str, start: DateTime<Utc>, choices: &mut Choices) -> Vec<Value> {
+fn to_records(log: &str, times: &[DateTime<Utc>], choices: &mut Choices) -> Vec<Value> {
     let [line_name, time_name, host_name, parent] = [(); 4].map(|()| name(choices));
     let (is_epoch, is_nested, has_stream_level) =
         (choices.below(2) == 0, choices.below(2) == 0, choices.below(4) == 0);
     let to_record = |(number, line): (usize, &str)| {
         let mut record = Map::from_iter([
-            (time_name.clone(), time(start, number, is_epoch)),
+            (time_name.clone(), time(times, number, is_epoch)),
             (host_name.clone(), json!("node-7")),
         ]);
         match is_nested {
@@ -61,7 +83,7 @@ fn to_records(log: &str, start: DateTime<Utc>, choices: &mut Choices) -> Vec<Val
     log.lines().enumerate().map(to_record).collect()
 }
 
-fn to_table(log: &str, start: DateTime<Utc>, choices: &mut Choices) -> String {
+fn to_table(log: &str, times: &[DateTime<Utc>], choices: &mut Choices) -> String {
     let separator = choices.pick(&[",", ";", "\t"]);
     let (is_epoch, turn) = (choices.below(2) == 0, choices.below(3));
     let join = |mut cells: [String; 3]| {
@@ -69,22 +91,22 @@ fn to_table(log: &str, start: DateTime<Utc>, choices: &mut Choices) -> String {
         cells.join(separator) + "\n"
     };
     let row = |(number, line): (usize, &str)| {
-        let time = time(start, number, is_epoch).to_string().replace('"', "");
+        let time = time(times, number, is_epoch).to_string().replace('"', "");
         join([time, "node-7".to_owned(), format!("\"{}\"", line.replace('"', "\"\""))])
     };
     join([(); 3].map(|()| name(choices))) + &String::from_iter(log.lines().enumerate().map(row))
 }
 
 /// Puts a log into a random envelope.
-fn wrap(log: &str, start: DateTime<Utc>, choices: &mut Choices) -> String {
+fn wrap(log: &str, times: &[DateTime<Utc>], choices: &mut Choices) -> String {
     match choices.below(4) {
-        0 => to_records(log, start, choices).iter().map(|record| format!("{record}\n")).collect(),
+        0 => to_records(log, times, choices).iter().map(|record| format!("{record}\n")).collect(),
         1 => {
             let path = Vec::from_iter((0..1 + choices.below(3)).map(|_| name(choices)));
-            let document = nested(&path, to_records(log, start, choices).into());
+            let document = nested(&path, to_records(log, times, choices).into());
             if choices.below(2) == 0 { format!("{document:#}") } else { document.to_string() }
         }
-        2 => to_table(log, start, choices),
+        2 => to_table(log, times, choices),
         _ => {
             let layout = choices.pick(&[
                 "TIME NAME ",
@@ -95,7 +117,7 @@ fn wrap(log: &str, start: DateTime<Utc>, choices: &mut Choices) -> String {
                 "TIME NAME eu-1 | ",
             ]);
             let layout = layout.replace("NAME", &name(choices));
-            let prefix = |number| layout.replace("TIME", time(start, number, false).as_str().unwrap());
+            let prefix = |number| layout.replace("TIME", time(times, number, false).as_str().unwrap());
             log.lines().enumerate().map(|(number, line)| format!("{}{line}\n", prefix(number))).collect()
         }
     }
@@ -127,8 +149,7 @@ fn recorded_logs_in_random_envelopes_give_their_levels_and_calls_or_a_warning() 
         let mut choices = Choices((seed as u64) << 32);
         let (name, log) = &samples[choices.below(samples.len())];
         let bare = run_on(log, &["analyze", "--format=json"]).json_document();
-        let start = bare["first"].as_str().unwrap_or("2026-03-10T03:00:00Z").parse().unwrap();
-        let wrapped = wrap(log, start, &mut choices);
+        let wrapped = wrap(log, &read_times(log), &mut choices);
         let output = run_on(&wrapped, &["analyze", "--format=json"]);
 
         let has_stream_level =
@@ -174,14 +195,13 @@ fn log_of(layout: &str) -> String {
 fn an_unwrapped_record_keeps_its_envelopes_fields_and_matches() {
     let log =
         log_of(r#"{"timestamp":"2026-03-10T04:00:{N}Z","level":"info","message":"LINE","host":"node-7"}"#);
-    let [plain, unwrapped] = [&["logs", "--format=json", "--no-unwrap"][..], &["logs", "--format=json"]]
-        .map(|words| run_on(&log, words).json().remove(0));
-    for key in ["timestamp", "message", "host"] {
-        assert_eq!(unwrapped[key], plain[key], "{key}");
-    }
+    let first = run_on(&log.replace("T04", "T03"), &["logs", "--format=json"]).json().remove(0);
     assert_eq!(
-        json!([unwrapped["level"], unwrapped["record.level"], unwrapped["logger"]]),
-        json!(["ERROR", "info", "shop"])
+        first,
+        json!({
+            "timestamp": "2026-03-10T03:00:00.123000000Z", "level": "ERROR", "message": "order 0 stored", "logger": "shop",
+            "host": "node-7", "record.level": "info",
+        })
     );
 
     let log = log_of(r#"{"at":"2026-03-10T04:00:{N}Z","text":"LINE","host":"node-7"}"#);
@@ -269,7 +289,7 @@ fn an_envelope_within_an_envelope_is_read() {
             run_on(&String::from_iter(inner.lines().map(ship)), &["logs", "--level=error", "--format=json"])
                 .json();
         assert_eq!(errors.len(), 3, "{layout}");
-        assert_eq!(errors[0]["message"], inner.lines().next().unwrap());
+        assert_eq!(json!([errors[0]["message"], errors[0]["stream"]]), json!(["order 0 stored", "stderr"]));
     }
 }
 
@@ -466,8 +486,10 @@ fn a_check_fails_only_for_text_that_could_be_an_error() {
     check(clean.join("\n") + "\n" + READY).assert_code(0);
 
     // Only the other records show that these have their levels there.
-    for layout in ["03:00:{N} stored it LEVEL", r#"{"time":17731116{N},"kind":"LEVEL","msg":"stored"}"#] {
-        check(log_of(layout) + READY).assert_code(1);
+    for (layout, code) in
+        [("03:00:{N} stored it LEVEL", 1), (r#"{"time":17731116{N},"kind":"LEVEL","msg":"stored"}"#, 4)]
+    {
+        check(log_of(layout) + READY).assert_code(code);
         check(log_of(layout).replace("ERROR", "INFO") + READY).assert_code(0);
     }
 }

@@ -156,7 +156,7 @@ fn unknown_format_is_named_with_its_first_line() {
     let output = analyze("when;what;password=hunter2\nx;y;z\n", &[])
         .assert_stderr_contains("starts with: when;what;password=***");
     assert!(output.json_document()["not_understood"][0].as_str().unwrap().ends_with("/export"));
-    analyze("Generated [UTC],Name,Text\n2026-03-10T02:00:00Z,a,b\n2026-03-10T02:00:01Z,a,c\n", &[])
+    analyze("Generated [UTC],Name,Info\n2026-03-10T02:00:00Z,a,b\n2026-03-10T02:00:01Z,a,c\n", &[])
         .assert_stderr_contains("it is a table without");
     let huge = json!({ "time": "2026-03-10T02:00:00Z", "rows": vec!["ERROR x"; 20_000] });
     analyze(huge.to_string(), &[]).assert_stderr_contains("it is one record of");

@@ -86,10 +86,12 @@ fn outputs() -> Vec<PathBuf> {
 
 fn plan(at: usize, filter: &str, pushdown: bool) -> (Vec<PlannedStage>, bool) {
     let extract = if at.is_multiple_of(2) || filter.contains("tool.") { "{ extract: tools }, " } else { "" };
+    // Each run would search the same short logs for their layouts again, which takes most of the time.
+    let parse = if at.is_multiple_of(7) { "auto" } else { "{ unwrap: false }" };
     let filter = serde_json::to_string(filter).unwrap();
     let text = format!(
         "sources: {{ a: {{ file: {{ paths: [a.log] }} }} }}
-stages: [ {{ parse: auto }}, {extract}{{ filter: {filter} }} ]
+stages: [ {{ parse: {parse} }}, {extract}{{ filter: {filter} }} ]
 sinks: {{ out: {{ blackhole: {{}} }} }}\n"
     );
     let checked =

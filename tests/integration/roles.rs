@@ -150,33 +150,118 @@ fn a_record_with_very_many_keys_keeps_its_roles() {
 }
 
 #[test]
-fn the_message_goes_with_the_field_that_had_it() {
+fn a_field_that_a_stage_names_is_not_unwrapped_by_default() {
     let text = r#"ann has \"paid\""#;
     for (members, name) in [
         (format!(r#""level":"info","event_message":"{text}""#), "event_message"),
         (format!(r#""out":"{} INFO {text}""#, time(0)), "out"),
         (format!(r#""a":{{"out":"{} INFO {text}","n":1}}"#, time(0)), "a.out"),
     ] {
-        let run = |stage: Value| {
-            let dir = test_dir();
-            write_file(dir.path(), "shop.log", format!(r#"{{"time":"{}","user":"bob",{members}}}"#, time(0)));
-            let pipeline = json!({
-                "sources": { "in": { "file": { "paths": ["shop.log"] } } },
-                "stages": [{ "parse": "auto" }, stage],
-                "sinks": { "out": { "console": { "format": "json" } } },
-            });
-            mcpp(["run", "--once", &write_file(dir.path(), "app.yaml", pipeline.to_string())])
-                .output()
-                .json()
-                .remove(0)
-        };
+        let row: Value = format!(r#"{{"time":"{}","user":"bob",{members}}}"#, time(0)).parse().unwrap();
+        let run = |stage: Value| forward(std::slice::from_ref(&row), &stage);
 
-        for stage in [json!({ "drop": "user" }), json!({ "rename": { name: "text" } })] {
-            assert_eq!(run(stage)["message"], r#"ann has "paid""#, "{members}");
+        let event = run(json!({ "drop": "user" })).assert_no_stderr().json().remove(0);
+        assert_eq!(event["message"], r#"ann has "paid""#, "{members}");
+        for stage in [
+            json!({ "drop": name }),
+            json!({ "set": { name: 1 } }),
+            json!({ "redact": { "fields": [name] } }),
+        ] {
+            let output = run(stage).assert_stderr_contains("are not unwrapped");
+            assert!(output.text().contains("bob") && !output.text().contains("paid"), "{}", output.text());
         }
-        for stage in [json!({ "drop": name }), json!({ "set": { name: 1 } })] {
-            let event = run(stage).to_string();
-            assert!(event.contains("bob") && !event.contains("paid"), "{event}");
+    }
+}
+
+/// Runs `parse: auto` and a stage over rows.
+fn forward(rows: &[Value], stage: &Value) -> ProcessOutput {
+    let dir = test_dir();
+    write_file(dir.path(), "shop.log", to_lines(rows));
+    let pipeline = json!({
+        "sources": { "in": { "file": { "paths": ["shop.log"] } } },
+        "stages": [{ "parse": "auto" }, stage],
+        "sinks": { "out": { "console": { "format": "json" } } },
+    });
+    mcpp(["run", "--once", &write_file(dir.path(), "app.yaml", pipeline.to_string())]).output().assert_code(0)
+}
+
+#[test]
+fn no_value_escapes_a_stage_by_getting_a_role_or_another_name() {
+    let with = |name: &str, value: fn(usize) -> Value| {
+        Vec::from_iter(
+            (0..3).map(|second| json!({ "time": time(second), "level": "info", name: value(second) })),
+        )
+    };
+    let text = |number| json!(format!("hidden in the horse {number}"));
+    let google = |name: &str, value| json!({ "timestamp": time(0), "logName": "a", name: value });
+    let mut late = vec![google("textPayload", json!("INFO ready")); 200];
+    late.push(google("jsonPayload", json!({ "message": "paid", "email": "hidden" })));
+    let twice = vec![json!({ "email": "a@b", "message": format!("{} INFO login email=hidden", time(0)) })];
+
+    for (rows, stage) in [
+        (with("passphrase", text), json!({ "redact": {} })),
+        (with("note", text), json!({ "keep": ["level"] })),
+        (with("customer_note", text), json!({ "redact": { "names": ["note"] } })),
+        (
+            with("a", |number| json!({ "note": format!("hidden in the horse {number}") })),
+            json!({ "drop": "*.note" }),
+        ),
+        (late, json!({ "drop": "jsonPayload.email" })),
+        (twice.clone(), json!({ "drop": "email" })),
+        (twice.clone(), json!({ "set": { "email": 1 } })),
+        (twice, json!({ "redact": { "fields": ["email"] } })),
+    ] {
+        let output = forward(&rows, &stage);
+        assert!(
+            output.json().len() == rows.len() && !output.text().contains("hidden"),
+            "{stage}: {:.500}",
+            output.text()
+        );
+    }
+}
+
+#[test]
+fn a_first_word_hides_no_serious_level_in_any_form() {
+    for level in ["ERROR", "FATAL"] {
+        let rows = [("INFO", "start"), (level, "DEBUG mode is forbidden")];
+        for form in forms_of(
+            &rows.map(|(level, text)| json!({ "timestamp": time(0), "level": level, "message": text })),
+        ) {
+            let events = run_on(&form, &["logs", "--level=error"]).json();
+            assert_eq!(
+                json!([events[0]["level"], events[0]["message"]]),
+                json!([level, rows[1].1]),
+                "{form}"
+            );
         }
+    }
+}
+
+#[test]
+fn any_key_of_an_applications_record_has_its_role_in_every_form() {
+    let rows = Vec::from_iter(
+        (0..3).map(|second| json!({ "TRACE_ID": "a", "ts": time(second), "sev": "error", "text": "down" })),
+    );
+    let indented = Vec::from_iter(rows.iter().map(|row| format!("{row:#}"))).join(" ");
+    for form in forms_of(&rows).into_iter().chain([indented]) {
+        let last = run_on(&form, &["logs"]).json().remove(2);
+        assert_eq!(
+            json!([last["timestamp"], last["level"], last["message"]]),
+            json!([time(2), "ERROR", "down"]),
+            "{form}"
+        );
+    }
+}
+
+#[test]
+fn a_value_is_not_lost_beside_one_of_a_like_name() {
+    let line = json!({ "level": "info", "msg": "paid", "host": "inner" }).to_string();
+    for row in [
+        json!({ "@timestamp": time(0), "@metadata": { "beat": "filebeat" }, "host": { "name": "outer" }, "message": line }),
+        json!({ "_id": "a", "date": time(0), "status": "info", "message": "paid", "host": "outer", "attributes": { "host": "inner" } }),
+        json!({ "Message": "outer", "message": format!("{} INFO inner", time(0)) }),
+    ] {
+        let event = run_on(&to_lines(&[row]), &["logs"]).json()[0].to_string();
+        assert!(event.contains("inner") && event.contains("outer"), "{event}");
     }
 }

@@ -1,35 +1,20 @@
 //! Every export and envelope gives the same events by every route.
 
 use std::fs;
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
 
 use serde_json::{Value, json};
 
+use crate::harness::choices::Choices;
 use crate::harness::peers::succeed;
-use crate::harness::{mcpp, test_dir, wait_until, write_file};
+use crate::harness::source_run::SourceRun;
+use crate::harness::{mcpp, scrape, test_dir, wait_until, write_file};
 
-/// The fields that must agree. `message` is the whole line where rows are read as they arrive.
-const COMPARED: [&str; 9] = [
-    "timestamp",
-    "level",
-    "deployment",
-    "template",
-    "container",
-    "stream",
-    "tool",
-    "tool_call",
-    "tool_error",
-];
-
-/// The other differences of those routes, which releases have had.
-const RELEASED: [(&str, &[&str]); 3] = [
-    // The header has whole seconds, and outranks the line's own time.
-    ("aws-tail-short.log", &["timestamp"]),
-    ("logcli.log", &["timestamp"]),
-    // The decoder takes the time off first, and the rest has no listed header.
-    ("docker-service-t.log", &["deployment", "template", "container"]),
-];
+const PIPELINE: &str = "sources: { in: { file: { paths: [shop.log] } } }\nstages: [ parse: auto, extract: tools ]\n\
+                        sinks: { out: { console: { format: json } } }\n";
 
 /// A log that grows has these the other way round.
 const NEWEST_FIRST: [&str; 4] = ["grafana.txt", "grafana-old.txt", "logcli.log", "logcli.jsonl"];
@@ -79,53 +64,220 @@ fn oldest_first(name: &str, content: &[u8]) -> String {
     lines.join("\n") + "\n"
 }
 
-/// The values of some keys in each record, sorted. Titles have no time, and the events that `extract` derives no text.
-fn facts(events: &[Value], keys: &[&str]) -> Vec<String> {
-    let records = events.iter().filter(|event| event["message"] != "" && event["timestamp"].is_string());
-    let mut all = Vec::from_iter(
-        records.map(|event| Value::from_iter(keys.iter().map(|key| event[key].clone())).to_string()),
-    );
+/// The events in one order, without the ids that only a pipeline writes.
+fn sorted(events: Vec<Value>) -> Vec<String> {
+    let mut all = Vec::new();
+    for mut event in events {
+        event.as_object_mut().unwrap().remove("id");
+        all.push(event.to_string());
+    }
     all.sort();
     all
 }
 
-#[test]
-#[ignore = "needs python"]
-fn a_pipe_gives_the_events_of_the_file() {
+/// Reads a file, and asserts that a pipe gives the same events.
+fn read_as_file_and_pipe(name: &str, content: &[u8]) -> Vec<Value> {
     let dir = test_dir();
-    let keys = [&COMPARED[..], &["message"]].concat();
-    for (name, content) in all_forms(dir.path()) {
-        let of_file =
-            mcpp(["logs", "--format=json", "--file", &name]).current_dir(dir.path()).output().json();
-        let of_pipe = mcpp(["logs", "--format=json", "-"]).stdin(content).output().json();
-        assert!(of_file.len() >= 90, "{name}");
-        assert_eq!(facts(&of_pipe, &keys), facts(&of_file, &keys), "{name}");
-    }
+    let events =
+        mcpp(["logs", "--format=json", "--file", &write_file(dir.path(), name, content)]).output().json();
+    let piped = mcpp(["logs", "--format=json", "-"]).stdin(content.to_vec()).output().json();
+    assert_eq!(sorted(piped), sorted(events.clone()), "{name}");
+    events
+}
+
+/// Asserts that a pipeline and a follower get these events from a log that has a row on each line.
+fn assert_growing_gives(log: &str, events: &[Value]) {
+    let dir = test_dir();
+    let path = write_file(dir.path(), "shop.log", log);
+    let expected = sorted(events.to_vec());
+
+    let forwarded = mcpp(["run", "--once", &write_file(dir.path(), "app.yaml", PIPELINE)]).output().json();
+    assert_eq!(sorted(forwarded), expected, "{log:.300}");
+
+    // A tail shows no events that `extract` has derived.
+    let mut records = expected;
+    records.retain(|event| !event.contains(r#""event.kind":"tool_call""#));
+    let follower = mcpp(["logs", "--follow", "--lines=1000", "--format=json", &path]).start();
+    wait_until("the records", || follower.stdout_so_far().lines().count() >= records.len());
+    assert_eq!(sorted(follower.stop().json()), records, "{log:.300}");
 }
 
 #[test]
 #[ignore = "needs python"]
-fn a_pipeline_and_a_follower_give_the_events_of_the_file() {
-    let pipeline = "sources: { in: { file: { paths: [shop.log] } } }\nstages: [ parse: auto, extract: tools ]\n\
-                    sinks: { out: { console: { format: json } } }\n";
-    let mut forms = all_forms(test_dir().path());
-    forms.retain(|(name, _)| has_record_per_line(name));
-    assert!(forms.len() > 12);
+fn every_route_gives_the_events_of_a_services_export() {
+    let mut growing = 0;
+    for (name, content) in all_forms(test_dir().path()) {
+        let events = read_as_file_and_pipe(&name, &content);
+        assert!(events.len() >= 90, "{name}");
+        if has_record_per_line(&name) {
+            assert_growing_gives(&oldest_first(&name, &content), &events);
+            growing += 1;
+        }
+    }
+    assert!(growing > 12);
+}
 
-    for (name, content) in forms {
-        let dir = test_dir();
-        let path = write_file(dir.path(), "shop.log", oldest_first(&name, &content));
-        let mut keys = COMPARED.to_vec();
-        keys.retain(|key| !RELEASED.iter().any(|(form, differing)| *form == name && differing.contains(key)));
-        let expected = facts(&mcpp(["logs", "--format=json", &path]).output().json(), &keys);
+/// A line of a server, as a shipper has read it.
+#[derive(Clone)]
+struct ShippedLine {
+    /// Since 15:00 on 4 May 2026.
+    milliseconds: u64,
+    server: &'static str,
+    text: String,
+}
 
-        let forwarded =
-            mcpp(["run", "--once", &write_file(dir.path(), "app.yaml", pipeline)]).output().json();
-        assert_eq!(facts(&forwarded, &keys), expected, "{name}");
+impl ShippedLine {
+    fn epoch(&self) -> u64 {
+        1_777_906_800_000 + self.milliseconds
+    }
 
-        let follower = mcpp(["logs", "--follow", "--lines=1000", "--format=json", &path]).start();
-        wait_until("the records", || follower.stdout_so_far().lines().count() >= expected.len());
-        assert_eq!(facts(&follower.stop().json(), &keys), expected, "{name}");
+    fn time(&self) -> String {
+        let time = chrono::DateTime::from_timestamp_millis(self.epoch() as i64).unwrap();
+        time.to_rfc3339_opts(chrono::SecondsFormat::Millis, true)
+    }
+}
+
+/// The lines of two servers, and the events that they stand for. Some rows have a whole trace.
+fn generate(choices: &mut Choices) -> (Vec<ShippedLine>, Vec<Value>) {
+    let traces = [
+        "",
+        "",
+        "\nTraceback (most recent call last):\n  File \"a.py\", line 1, in b\nKeyError: 'c'",
+        "\njava.lang.IllegalStateException: no \"card\"\n\tat a.Pay.run(Pay.java:10)",
+    ];
+    let (mut lines, mut events) = (Vec::new(), Vec::new());
+    for number in 0..60 {
+        let server = choices.pick(&["shop", "till"]);
+        let written = ShippedLine { milliseconds: 5000 * number + 123, server, text: String::new() };
+        let trace = choices.pick(&traces);
+        let level = if trace.is_empty() { choices.pick(&["INFO", "WARN", "ERROR"]) } else { "ERROR" };
+        let message = format!("order {number}, \"caf\u{e9}\" has changed{trace}");
+        let mut event = json!({
+            "timestamp": written.time().replace('Z', "000000Z"), "level": level, "message": message, "logger": "api",
+            "deployment": server,
+        });
+
+        let text = if choices.below(3) == 0 {
+            event["order"] = json!(number);
+            json!({ "time": written.time(), "level": level, "msg": message, "logger": "api", "order": number }).to_string()
+        } else {
+            format!(
+                "{} - api - {level} - {message}",
+                written.time().replace('T', " ").replace('.', ",").replace('Z', "")
+            )
+        };
+        let rows = if choices.below(2) == 0 { vec![&text[..]] } else { text.lines().collect() };
+        for (delay, text) in (7..).zip(rows) {
+            lines.push(ShippedLine {
+                milliseconds: written.milliseconds + delay,
+                server,
+                text: text.to_owned(),
+            });
+        }
+        events.push(event);
+    }
+    (lines, events)
+}
+
+/// Gives each line of a trace its own row.
+fn split_lines(rows: &[ShippedLine]) -> Vec<ShippedLine> {
+    let split = |row: &ShippedLine| {
+        Vec::from_iter(row.text.lines().map(|text| ShippedLine { text: text.to_owned(), ..row.clone() }))
+    };
+    rows.iter().flat_map(split).collect()
+}
+
+/// The ways to make a row of a line. Each keeps the server in the field `service`.
+const ENVELOPES: [fn(&ShippedLine) -> Value; 5] = [
+    |line| json!({ "timestamp": line.time(), "service": line.server, "message": line.text }),
+    |line| json!({ "date": line.epoch() as f64 / 1000.0, "service": line.server, "log": line.text.clone() + "\n" }),
+    |line| json!({ "zq": line.epoch(), "service": line.server, "out": line.text }),
+    |line| json!({ "timestamp": line.time(), "service": line.server, "textPayload": line.text }),
+    |line| json!({ "_source": { "@timestamp": line.time(), "service": line.server, "message": line.text } }),
+];
+
+/// The rows as JSON lines, a list, a document and a table.
+fn forms_of(rows: &[Value]) -> [String; 4] {
+    let to_cell = |value: &Value| {
+        format!("\"{}\"", value.as_str().map_or(value.to_string(), str::to_owned).replace('"', "\"\""))
+    };
+    let flat = Vec::from_iter(rows.iter().map(|row| row.get("_source").unwrap_or(row).as_object().unwrap()));
+    let mut table = Vec::from_iter(flat[0].keys().cloned()).join(",") + "\n";
+    table.extend(flat.iter().map(|row| Vec::from_iter(row.values().map(to_cell)).join(",") + "\n"));
+
+    let lines = rows.iter().map(|row| format!("{row}\n")).collect();
+    [lines, format!("{:#}", json!(rows)), json!({ "page": { "items": flat } }).to_string(), table]
+}
+
+#[test]
+fn the_same_records_give_equal_events_in_every_envelope_form_and_order_and_by_every_route() {
+    for (seed, envelope) in (0..).zip(ENVELOPES) {
+        let (lines, mut events) = generate(&mut Choices(seed << 32));
+        events.iter_mut().for_each(|event| event["service"] = event["deployment"].clone());
+        let rows = Vec::from_iter(lines.iter().map(envelope));
+        let reversed = Vec::from_iter(rows.iter().rev().cloned());
+        let by_server = |server| lines.iter().filter(move |line| line.server == server).map(envelope);
+        let grouped = Vec::from_iter(by_server("till").chain(by_server("shop")));
+
+        for form in [&rows, &reversed, &grouped].into_iter().flat_map(|rows| forms_of(rows)) {
+            assert_eq!(
+                sorted(read_as_file_and_pipe("shop.log", form.as_bytes())),
+                sorted(events.clone()),
+                "{form:.300}"
+            );
+        }
+        for rows in [&rows, &grouped] {
+            assert_growing_gives(&forms_of(rows)[0], &events);
+        }
+
+        let split = Vec::from_iter(split_lines(&lines).iter().map(envelope));
+        let [.., table] = forms_of(&split);
+        assert_growing_gives(&table.replace("\n\",", "\","), &events);
+    }
+}
+
+#[test]
+fn a_shippers_messages_give_the_events_of_its_file() {
+    let (lines, events) = generate(&mut Choices(9 << 32));
+    let lines = split_lines(&lines);
+
+    let text = |text: &str| [&[0xdb][..], &(text.len() as u32).to_be_bytes(), text.as_bytes()].concat();
+    let mut forward = Vec::new();
+    let mut beats = [&b"2W"[..], &(lines.len() as u32).to_be_bytes()].concat();
+    for (number, line) in (1_u32..).zip(&lines) {
+        let seconds = (line.epoch() / 1000) as u32;
+        forward.extend(
+            [
+                &[0x93][..],
+                &text(line.server),
+                &[0xce],
+                &seconds.to_be_bytes(),
+                &[0x81],
+                &text("log"),
+                &text(&line.text),
+            ]
+            .concat(),
+        );
+        let event =
+            json!({ "@timestamp": line.time(), "deployment": line.server, "message": line.text }).to_string();
+        beats.extend(
+            [&b"2J"[..], &number.to_be_bytes(), &(event.len() as u32).to_be_bytes(), event.as_bytes()]
+                .concat(),
+        );
+    }
+
+    for (source, bytes) in [("forward", forward), ("beats", beats)] {
+        let address = format!("127.0.0.1:{}", scrape::port());
+        let run = SourceRun::new(json!({ source: { "listen": address } }));
+        let process = run.start();
+        let mut client = TcpStream::connect(&address).unwrap();
+        client.write_all(&bytes).unwrap();
+        client.shutdown(std::net::Shutdown::Write).unwrap();
+        drop(client.read_to_end(&mut Vec::new()));
+
+        wait_until("the events", || run.stored().len() >= events.len());
+        process.stop().assert_code(0);
+        assert_eq!(sorted(run.stored()), sorted(events.clone()), "{source}");
     }
 }
 
@@ -150,7 +302,28 @@ fn unknown_members_change_no_event_and_no_account() {
     let read = |content: &[u8]| {
         let path = write_file(dir.path(), "export", content);
         let account = mcpp(["doctor", "--format=json", &path]).output().json_document()["rows"].take();
-        (facts(&mcpp(["logs", "--format=json", &path]).output().json(), &COMPARED), account)
+        let keys = [
+            "timestamp",
+            "level",
+            "message",
+            "deployment",
+            "container",
+            "stream",
+            "tool",
+            "tool_call",
+            "tool_error",
+        ];
+        let events = mcpp(["logs", "--format=json", &path]).output().json();
+        (
+            sorted(
+                events
+                    .iter()
+                    .map(|event| json!(keys.map(|key| &event[key])))
+                    .map(|facts| json!({ "facts": facts }))
+                    .collect(),
+            ),
+            account,
+        )
     };
 
     for (name, content) in all_forms(dir.path()).into_iter().filter(|(name, _)| name.contains("json")) {
@@ -161,5 +334,24 @@ fn unknown_members_change_no_event_and_no_account() {
             extended += &format!("{document}\n");
         }
         assert_eq!(read(extended.as_bytes()), read(&content), "{name}");
+    }
+}
+
+#[test]
+fn a_stream_that_lags_behind_changes_no_duration() {
+    let durations = |events: Vec<Value>| {
+        let timed = events.into_iter().filter(|event| event.get("tool_duration_ms").is_some());
+        sorted(Vec::from_iter(timed.map(|event| json!([event["tool"], event["tool_duration_ms"]]))))
+    };
+    for name in ["fastmcp2/stdio-basicconfig", "mcp-sdk1/stdio-default"] {
+        let dir = test_dir();
+        let log = fs::read_to_string(format!("fixtures/samples/{name}.wire.log")).unwrap();
+        let path = write_file(dir.path(), "shop.log", &log);
+        let read = durations(mcpp(["logs", "--format=json", "--file", &path]).output().json());
+        let forwarded =
+            mcpp(["run", "--once", &write_file(dir.path(), "app.yaml", PIPELINE)]).output().json();
+
+        assert!(read.len() >= 8, "{name}");
+        assert_eq!(durations(forwarded), read, "{name}");
     }
 }

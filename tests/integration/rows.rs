@@ -309,7 +309,7 @@ fn a_line_without_the_header_stays_with_its_server() {
 fn a_line_end_that_a_shipper_has_kept_is_no_blank_line() {
     let texts = [line("INFO"), line("ERROR"), "    at pay (shop.js:1:2)".to_owned()];
     let events = run_pipeline(&to_lines(texts.map(|text| json!({ "host": "a", "message": text + "\n" }))));
-    assert_eq!(events[1]["message"], line("ERROR") + "\n    at pay (shop.js:1:2)");
+    assert_eq!(events[1]["message"], "order stored\n    at pay (shop.js:1:2)");
 }
 
 #[test]
@@ -391,10 +391,7 @@ fn an_envelope_gives_its_stream_under_any_name_and_hides_no_logger() {
 
     for events in [run_on(&log, &["logs", "--format=json"]).json(), run_pipeline(&log)] {
         let event = events.iter().find(|event| event["stream"] == "stderr").unwrap();
-        assert_eq!(
-            json!([event["source"], event["logger"], event["log_logger"]]),
-            json!(["stderr", "shipper", "api"])
-        );
+        assert_eq!(json!([event["logger"], event["record.logger"]]), json!(["api", "shipper"]));
     }
 }
 

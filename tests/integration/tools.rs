@@ -512,10 +512,15 @@ fn all_logs() -> Vec<String> {
     files
 }
 
+/// The lines of the others start with their stream. One line alone does not show that as a prefix.
+fn bare_logs() -> impl Iterator<Item = String> {
+    all_logs().into_iter().filter(|file| !file.ends_with(".wire.log"))
+}
+
 #[test]
 fn batch_boundaries_do_not_change_calls() {
     let mut dice = Dice(11);
-    for file in all_logs() {
+    for file in bare_logs() {
         let extract = extract_with(rules_of(&file));
         let text = read(&file);
         let whole = run(&*extract, &text, &[]);
@@ -529,7 +534,7 @@ fn batch_boundaries_do_not_change_calls() {
 #[test]
 fn with_engine_times_delays_do_not_change_calls() {
     let mut dice = Dice(13);
-    for file in all_logs() {
+    for file in bare_logs() {
         let extract = extract_with(rules_of(&file));
         let text = read(&file);
         let mut now = 1_795_377_060_000_000_000;

@@ -6,8 +6,6 @@
 //! * Filtering only flags and counts rows; it moves no data.
 //! * Values are built lazily, so a row needs no allocation.
 
-mod inner_lines;
-
 use std::sync::Arc;
 
 use super::batch_counts::BatchCounts;
@@ -31,7 +29,6 @@ use super::value::{Cell, Column, Constant, Cursor, Value};
 use crate::base::lexer::date_order::DateOrders;
 use crate::base::lexer::level::LevelScales;
 
-pub use inner_lines::InnerLines;
 use memchr::memmem;
 
 /// Identifies an event within its partition. Used to skip already delivered events after a restart.
@@ -205,8 +202,8 @@ pub struct Batch {
     pub calls: Vec<ToolCallCoverage>,
     /// Event counts by outcome.
     pub counts: BatchCounts,
-    /// The lines inside the unwrapped rows.
-    pub inner_lines: InnerLines,
+    /// Describes where the rows have their parts, if `parse` has unwrapped them.
+    pub layout: Option<String>,
     /// Whether the stages that remove or replace fields leave `message` and `raw` as they are.
     pub keeps_text: bool,
     /// The fields whose text a `parse` has read.
@@ -249,7 +246,7 @@ impl Batch {
             is_tapped: false,
             calls: Vec::new(),
             counts: BatchCounts::default(),
-            inner_lines: InnerLines::default(),
+            layout: None,
             keeps_text: false,
             parsed_fields: Vec::new(),
             converted: Vec::new(),
@@ -311,7 +308,7 @@ impl Batch {
     pub fn clear_rows(&mut self) {
         self.rows.clear();
         self.pairs.clear();
-        self.inner_lines.clear();
+        self.layout = None;
         self.converted.clear();
         self.patterns = PatternCache::default();
         for (_, column) in self.columns.drain(..) {

@@ -19,10 +19,8 @@ pub struct BatchCounts {
     pub joined: u64,
     /// Runs of blank lines between records. Each is also among the dropped events.
     pub blank: u64,
-    /// The records read that are further lines of an export's row.
-    pub inner_lines: u64,
-    /// Those of them that were joined.
-    pub inner_joined: u64,
+    /// The emitted events that are further records in the text of one row.
+    pub further_records: u64,
     /// Events dropped intentionally.
     pub dropped: u64,
     /// Lines that match no log format; kept as text.
@@ -64,8 +62,7 @@ impl BatchCounts {
         self.emitted += other.emitted;
         self.joined += other.joined;
         self.blank += other.blank;
-        self.inner_lines += other.inner_lines;
-        self.inner_joined += other.inner_joined;
+        self.further_records += other.further_records;
         self.dropped += other.dropped;
         self.unparsed += other.unparsed;
         self.with_level += other.with_level;

@@ -33,8 +33,6 @@ impl RowFlags {
     pub const TIMESTAMP_REMOVED: RowFlags = RowFlags(1 << 12);
     /// A stage removed `stream`. The row keeps it for its id.
     pub const STREAM_REMOVED: RowFlags = RowFlags(1 << 13);
-    /// Unwrapping has narrowed the message, so a pattern is tried on the record's whole text too.
-    pub const SEARCHED_WHOLE: RowFlags = RowFlags(1 << 14);
     /// The line has no level, so the row has that of its envelope, which may only stand for the stream.
     pub const LEVEL_OF_ENVELOPE: RowFlags = RowFlags(1 << 15);
     /// `parse` has taken the stream from a field of the envelope. Like other fields, it is no part of the id.

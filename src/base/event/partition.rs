@@ -6,7 +6,6 @@ use std::sync::{Arc, LazyLock};
 
 use super::escape::escape_into;
 use super::observed::ObservedElsewhere;
-use super::output_stream::OutputStream;
 use super::pod_calls::PodMember;
 
 /// Extracts the template from a container name of the form `mcp-TEMPLATE-MMDD-HHMMSS-HASH`.
@@ -113,28 +112,23 @@ pub struct SharedOrigin {
 /// A log that holds the lines of servers among other things.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum Wrapping {
-    /// A log service's export, where the envelopes of one record's lines differ by their ids.
-    Export,
     /// A desktop client's log.
     Client {
         /// The engine times lack a zone until `parse` applies its own.
         has_local_times: bool,
     },
-    /// A record in which `parse` has found a line by its content. The envelope is its whole text.
-    Inferred {
-        /// The index of the layout in the stage's state.
-        layout: u16,
-        /// A hash of the envelope's fields that tell the writers of one server's lines apart.
-        writer: u32,
-        /// The stream that the envelope names.
-        #[serde(default)]
-        stream: OutputStream,
-        /// The level in a field that `parse` does not know, such as a label.
-        level: Option<super::Level>,
-    },
+    /// A row of a shipper or a log service, in which `parse` has found the line.
+    #[serde(rename = "Inferred")]
+    Envelope(super::envelope::EnvelopeMarks),
 }
 
 impl SharedOrigin {
+    /// Whether `parse` has taken the line out of an envelope.
+    #[inline]
+    pub fn is_unwrapped(&self) -> bool {
+        matches!(self.wrapping, Some(Wrapping::Envelope(_)))
+    }
+
     /// Whether another partition reports the calls, and so their coverage.
     pub fn has_observer(&self) -> bool {
         self.observed.has_proxy

@@ -86,6 +86,9 @@ pub struct ZoneState {
     /// The stream's engine times only say when a shipper read its lines.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_shipped: bool,
+    /// The same may be true of the times of its envelopes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_be_shipped: bool,
     /// A smaller offset that a shipper's latest lines all indicate, and the shipper's time of the first of them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub smaller_offset: Option<(i16, Nanos)>,
@@ -158,6 +161,7 @@ impl Default for ZoneState {
             guessed_order: false,
             zone_use: ZoneUse::Unknown,
             is_shipped: false,
+            may_be_shipped: false,
             smaller_offset: None,
             log_zone: LogZone::Unknown,
             guessed_zone: false,
@@ -355,7 +359,8 @@ pub fn resolve(
         return (Some(found), false);
     }
     if (found.saturating_sub(engine)).saturating_abs() > DAY {
-        let is_backlog = state.is_shipped && (EARLIEST_SHIPPED..engine).contains(&found);
+        let is_backlog =
+            (state.is_shipped || state.may_be_shipped) && (EARLIEST_SHIPPED..engine).contains(&found);
         if !is_backlog {
             return (Some(engine), true);
         }

@@ -393,7 +393,7 @@ pub(crate) fn time_of_day(b: &[u8], at: usize) -> Option<(Nanos, usize, bool)> {
     Some((clock_nanos(hour, minute, second)? + nanos, end, seconds))
 }
 
-/// Parses `AM` or `PM` after an optional space. Returns whether it is PM, and the end offset.
+/// Parses `AM`, `PM` or `p.m.` after an optional space. Returns whether it is PM, and the end offset.
 fn am_pm(b: &[u8], at: usize) -> Option<(bool, usize)> {
     let mut at = at;
     if b.get(at) == Some(&b' ') {
@@ -401,12 +401,13 @@ fn am_pm(b: &[u8], at: usize) -> Option<(bool, usize)> {
     } else if b[at..].starts_with("\u{202f}".as_bytes()) {
         at += 3; // Java 20 and later
     }
-    let afternoon = match b.get(at..at + 2)? {
-        b"PM" | b"pm" => true,
-        b"AM" | b"am" => false,
+    let (afternoon, end) = match b.get(at..)? {
+        [b'P', b'M', ..] | [b'p', b'm', ..] => (true, at + 2),
+        [b'A', b'M', ..] | [b'a', b'm', ..] => (false, at + 2),
+        [letter @ (b'a' | b'p'), b'.', b'm', b'.', ..] => (*letter == b'p', at + 4),
         _ => return None,
     };
-    b.get(at + 2).is_none_or(|c| !c.is_ascii_alphanumeric()).then_some((afternoon, at + 2))
+    b.get(end).is_none_or(|c| !c.is_ascii_alphanumeric()).then_some((afternoon, end))
 }
 
 /// Parses fractional seconds (`.123456`, `,126`, `:126`). Returns nanoseconds and the end offset.

@@ -18,9 +18,7 @@ use regex::Regex;
 use crate::base::event::compose;
 use crate::base::event::escape::unescape_into;
 use crate::base::event::field::RECORD_PREFIX;
-use crate::base::event::{
-    Batch, Cell, Event, Field, Level, RecordField, Row, RowFlags, Span, Value, Wrapping,
-};
+use crate::base::event::{Batch, Cell, Event, Field, Level, RecordField, Row, RowFlags, Span, Value};
 use crate::base::lexer::literals;
 
 use super::template::write_value;
@@ -127,7 +125,7 @@ impl Human {
         }
         if memchr::memchr(b'=', message).is_some()
             || message_is_whole_record(batch, row)
-            || batch.origin(row).wrapping == Some(Wrapping::Export)
+            || batch.origin(row).is_unwrapped()
         {
             return None;
         }
@@ -190,7 +188,7 @@ impl Human {
         if self.restores(row) && tool.is_none() && !is_relayed {
             write_exported_tool(event, message, out);
         }
-        let is_unwrapped = batch.origin(row).wrapping == Some(Wrapping::Export);
+        let is_unwrapped = batch.origin(row).is_unwrapped();
         if !message_is_whole_record(batch, row) || is_unwrapped && !row.flags.has(RowFlags::JSON) {
             let is_shown = |key: &[u8]| {
                 !is_relayed || RELAYED_KEYS.contains(&key) || tool.is_none() && REQUEST_KEYS.contains(&key)
@@ -366,7 +364,8 @@ fn write_exported_tool(event: &Event<'_>, message: &str, out: &mut Vec<u8>) {
     }
 }
 
-/// Whether a field is one of the objects with which a log service describes the machine and the shipper on every line.
+/// Whether a field is one of the objects with which a log service describes the machine and the shipper on every line,
+/// or its level, which the line's own has outranked.
 fn is_service_metadata(batch: &Batch, row: &Row, pair: &RecordField) -> bool {
     const NAMES: [&[u8]; 10] = [
         b"@metadata",
@@ -382,9 +381,8 @@ fn is_service_metadata(batch: &Batch, row: &Row, pair: &RecordField) -> bool {
     ];
     let key = batch.text.stored(pair.key);
     let root = key.split(|byte| *byte == b'.').next().unwrap_or(key);
-    NAMES.contains(&root)
-        && (root != key || matches!(pair.value, Cell::Json(_)))
-        && !row.raw.contains(pair.key)
+    let is_object = NAMES.contains(&root) && (root != key || matches!(pair.value, Cell::Json(_)));
+    (is_object || key == b"level") && !row.raw.contains(pair.key)
 }
 
 /// The fields of a relay's call line that are shown. Most others repeat the summary, or are the same on every line.

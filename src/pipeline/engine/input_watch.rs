@@ -21,7 +21,6 @@ use crate::base::telemetry::Progress;
 use crate::base::text::human::blank_controls;
 use crate::base::text::human::{bytes, clean};
 use crate::base::wording::count;
-use crate::pipeline::sources::shared::decode::UnwrappedPrefix;
 use crate::pipeline::stages::watch::StepWatch;
 use banner::BannerSigns;
 use gate_calls::CallWatch;
@@ -89,7 +88,7 @@ impl InputWatch {
     }
 
     pub(super) fn observe(&self, batch: &mut Batch, progress: &Progress) {
-        if let Some(layout) = &batch.inner_lines.layout {
+        if let Some(layout) = &batch.layout {
             progress.note_layout(&batch.partition.name, layout);
         }
         self.tally.observe(batch);
@@ -265,7 +264,7 @@ fn cells_of(batch: &Batch, field: Field) -> &[(u32, Cell)] {
 
 /// The start of the first line, without secrets. An indented document's is only a brace, so the next lines follow it.
 fn quote(text: &[u8]) -> String {
-    let text = UnwrappedPrefix::strip(text).trim_ascii_start();
+    let text = text.trim_ascii_start();
     let text = mask_log_text(&clean(&text[..text.len().min(4096)], true));
     let lines = if text.lines().next().is_some_and(|first| first.trim().len() == 1) { 5 } else { 1 };
     mask_log_text(&Vec::from_iter(text.lines().take(lines).map(str::trim)).join(" "))

@@ -18,7 +18,7 @@ use crate::base::event::{BoxFuture, Origin, Schema, SharedOrigin};
 use crate::base::net::tasks;
 use crate::mcp::desktop::server_of_log;
 use crate::pipeline::sources::shared::decode::template_of;
-use crate::pipeline::sources::shared::exports::UnwrappedFiles;
+use crate::pipeline::sources::shared::exports::{MAX_ROW, UnwrappedFiles};
 use crate::pipeline::sources::shared::file_reader::{self, FileTarget, PathsProvider, ReadOptions};
 use crate::pipeline::sources::shared::path_patterns::{PathPatterns, is_pipe, longest, validate_line_limit};
 use crate::pipeline::sources::shared::{
@@ -161,7 +161,7 @@ impl Source for FileSource {
             tracing::warn!("{warning}");
         }
         let patterns = self.files.paths.describe();
-        let longest = self.max_line_bytes;
+        let mut longest = self.max_line_bytes;
         let mut finder = self.files;
         Box::pin(tasks::run_blocking(move || {
             if mode.once {
@@ -174,6 +174,7 @@ impl Source for FileSource {
                 if options.is_some() || !pipes.is_empty() {
                     let files =
                         UnwrappedFiles::new(paths, &pipes, options, encoding, sender.progress(), &shutdown);
+                    longest = longest.max(files.longest_row.min(MAX_ROW));
                     finder.unwrapped = Some(files);
                 }
             }

@@ -27,7 +27,7 @@ use crate::base::lexer::date_order::DateOrders;
 use crate::base::lexer::encoding::TextEncoding;
 use crate::base::net::tasks;
 use crate::pipeline::sources::shared::decode::{ContentIds, reserve, sample_dates, sniff, with_encoding};
-use crate::pipeline::sources::shared::exports::Export;
+use crate::pipeline::sources::shared::exports::{Export, MAX_ROW};
 use crate::pipeline::sources::shared::file_reader::decode_stream_as;
 use crate::pipeline::sources::shared::idle_timer::IdleTimer;
 use crate::pipeline::sources::shared::last_read::{LastRead, UnreadText};
@@ -37,7 +37,7 @@ use crate::pipeline::sources::shared::{
     stream_schema,
 };
 
-mod unwrapping;
+mod framing;
 
 /// Entry in the list of source kinds.
 pub const KIND: SourceKind = SourceKind {
@@ -233,7 +233,7 @@ impl StdinBuffer {
 
 impl Stdin {
     fn read(
-        self,
+        mut self,
         input: impl Read + Send + 'static,
         sender: SourceSender,
         live: bool,
@@ -248,7 +248,8 @@ impl Stdin {
         if let Some(options) = sender.exports()
             && let Some(export) = Export::detect(&input.pending, &options)
         {
-            let lines = unwrapping::spawn(export, options, input, sender.progress().clone());
+            self.max_line_bytes = MAX_ROW;
+            let lines = framing::spawn(export, options, input, sender.progress().clone());
             input = self.read_head(lines.map_err(failed)?, shutdown);
         }
         if input.pending.is_empty() {

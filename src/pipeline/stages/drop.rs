@@ -120,8 +120,6 @@ fn remove_covered(batch: &mut Batch, row: usize, bound: &BoundPath, editor: &mut
         if path.field != Field::LOGGER {
             batch.set(row, Field::LOGGER, Cell::Missing);
         }
-    } else if alias_of == Some(Field::MESSAGE) && !found.has_exact {
-        editor.note_inner_message(batch, row, path.own_name());
     }
 
     if found.covers_any() {

@@ -745,7 +745,7 @@ impl Scan for Extract {
     }
 
     fn apply(&self, state: &mut ExtractState, batch: &mut Batch, _now: Nanos) {
-        batch.with_inner_lines(|batch| self.extract(state, batch));
+        self.extract(state, batch);
     }
 
     fn flush(&self, state: &mut ExtractState, batch: &mut Batch, now: Nanos, reason: FlushReason) {

@@ -19,7 +19,7 @@ use super::{Map, Stage, StageKind};
 use crate::base::config::diagnostic::regex_error;
 use crate::base::config::document::NodeValue;
 use crate::base::config::{Diags, Settings};
-use crate::base::event::{Batch, Cell, Field, FieldDemand, Level, RowFlags, Schema, Value, escape};
+use crate::base::event::{Batch, Cell, Field, FieldDemand, Level, Schema, Value, escape};
 use crate::base::lexer::encoding::searchable;
 use crate::base::lexer::literals;
 use crate::base::lexer::short_text::is_short_and_plain;
@@ -332,7 +332,6 @@ impl FilterPattern {
             }
         }
         self.is_in(batch.value_named(row, Field::MESSAGE, "message"), scratch)
-            || batch.rows[row].flags.has(RowFlags::SEARCHED_WHOLE) && self.is_in_text(batch, row, scratch)
     }
 
     fn is_in_text(&self, batch: &Batch, row: usize, scratch: &mut Vec<u8>) -> bool {

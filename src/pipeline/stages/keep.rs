@@ -101,6 +101,7 @@ impl Map for Keep {
     }
 
     fn watch(&mut self, list: &mut StepList<'_>) {
+        list.paths().lock().hides_others = true;
         self.steps = list.selection(&self.paths, &self.names);
     }
 

@@ -1,6 +1,7 @@
 //! The `parse` stage: joins wrapped and continuation lines into records and parses each record into an event.
 //!
-//! * Results depend only on the records and their engine times, never on batch boundaries.
+//! * Results depend only on the records and their engine times, never on batch boundaries. The exception is the form
+//!   of envelopes, which the first rows of a growing log decide as they come.
 //! * A line that matches no log format is kept as text and counted.
 //! * A joined record is limited in bytes and lines. An oversized record is split, flagged and counted.
 //!
@@ -22,6 +23,7 @@ mod row_link;
 mod settings;
 mod single_field;
 mod state;
+mod time_guesses;
 mod unwrap;
 
 use std::cell::RefCell;
@@ -40,8 +42,7 @@ use crate::base::config::diagnostic::regex_error;
 use crate::base::config::toggle::Toggle;
 use crate::base::config::units::Size;
 use crate::base::config::{Diags, Settings};
-use crate::base::event::envelope::EnvelopeFields;
-use crate::base::event::time_resolution::{DefaultZone, ZoneState, ZoneUse, resolve};
+use crate::base::event::time_resolution::{DefaultZone, ZoneState, resolve};
 use crate::base::event::{
     Batch, Field, FlushReason, Identity, Level, Levels, NO_TIME, Nanos, Presence, Row, RowFlags, Schema,
     Wrapping,
@@ -55,6 +56,8 @@ use crate::pipeline::stages::watch::{StepList, Steps};
 use custom_pattern::{PatternError, PatternRule};
 use multiline::{MultilineBatch, MultilineScratch};
 use settings::ParseFormat;
+use time_guesses::TimeGuesses;
+use unwrap::Unwrap;
 
 /// Registry entry for the stage.
 pub const KIND: StageKind = StageKind {
@@ -94,7 +97,7 @@ pub struct Parse {
     /// Set if an earlier `parse` precedes this one. Records are then complete and keep its results.
     reparse: OnceLock<()>,
     /// Set if records may have a log line inside.
-    unwrap: Option<EnvelopeFields>,
+    unwrap: Option<Unwrap>,
     /// See [`Batch::keeps_text`].
     keeps_text: bool,
     /// See [`Scan::serve_reader`].
@@ -227,7 +230,8 @@ impl Parse {
         parse.keeps_text = map.keep_text;
         parse.date_order = map.date_order.map(DateOrder::to_orders);
         let can_unwrap = matches!(parse.format, ParseFormat::Auto) && map.field.is_none();
-        parse.unwrap = map.unwrap.clone().unwrap_or(Toggle::Enabled(can_unwrap)).get();
+        let named = map.unwrap.clone().unwrap_or(Toggle::Enabled(can_unwrap)).get();
+        parse.unwrap = named.map(|named| Unwrap { named, spared: None });
         if parse.unwrap.is_some() && !can_unwrap {
             let help = Some("remove it, or the setting that chooses a format or a field".to_owned());
             diags.error(settings.key_at(&["unwrap"]), "`unwrap` needs the format `auto`", "here", help);
@@ -321,45 +325,19 @@ impl Parse {
 
         // Take the scratch out while in use, so that a panic leaves it empty rather than inconsistent.
         let mut scratch = SCRATCH.with(|scratch| scratch.take());
-        let has_guessed = |state: &ParseState| state.slots.iter().any(|slot| slot.zone_state.guessed_order);
-        let had_guessed = has_guessed(state);
-        let mixes_zones = |state: &ParseState| {
-            state.slots.iter().any(|slot| slot.zone_state.zone_use == ZoneUse::Contradicted)
-        };
-        let had_mixed = mixes_zones(state);
-        let lacks_zone = |state: &ParseState| state.slots.iter().any(|slot| slot.zone_state.guessed_zone);
-        let had_lacked_zone = lacks_zone(state);
+        let known = TimeGuesses::of(state);
         f(MultilineBatch::new(self, state, batch, &mut scratch, now));
-        if !had_guessed && has_guessed(state) {
-            tracing::warn!(
-                log = %batch.partition.name,
-                "dates are ambiguous, so day and month may be swapped; set `--date-order` or `date_order:` to dmy, mdy or ymd"
-            );
-        }
-        if !had_lacked_zone && lacks_zone(state) {
-            tracing::warn!(
-                log = %batch.partition.name,
-                "times without a zone are read as UTC, because nothing shows that they are local; set `--timezone` or `timezone:`"
-            );
-        }
-        if !had_mixed && mixes_zones(state) {
-            tracing::warn!(
-                log = %batch.partition.name,
-                "times without a zone are read as UTC, but are out of order with those that have one; set `--timezone` or `timezone:`"
-            );
-        }
+        TimeGuesses::of(state).warn_of_new(known, &batch.partition.name);
         SCRATCH.with(|cell| cell.replace(scratch));
     }
 
     /// Completes the parsed rows from `first` on with what surrounded their lines.
     fn add_envelopes(&self, state: &mut ParseState, batch: &mut Batch, first: usize) {
-        if self.unwrap.is_some() {
-            let date_orders = self.date_order.unwrap_or(batch.date_orders);
-            unwrap::merge(&state.unwrap, &mut state.envelope_scale, batch, first, self.zone, date_orders);
-        }
-        restore_envelopes(batch, first);
+        let known = TimeGuesses::of(state);
+        unwrap::complete(state, batch, first, self.zone);
+        TimeGuesses::of(state).warn_of_new(known, &batch.partition.name);
         // A container's log is no service's, and a field that the user has named decides.
-        let is_automatic = self.unwrap.as_ref().is_some_and(|named| named.level.is_none());
+        let is_automatic = self.unwrap.as_ref().is_some_and(|unwrap| unwrap.named.level.is_none());
         if is_automatic && batch.partition.identity != Identity::Container {
             row_level::prefer_lines(batch, first);
         }
@@ -369,25 +347,6 @@ impl Parse {
         let is_parsed = |row: &Row| row.flags.has(RowFlags::PARSED);
         self.matches
             .report(batch, Field::RAW, |_| batch.counts.prefiltered > 0 || batch.rows.iter().any(is_parsed));
-    }
-}
-
-/// Gives the parsed rows from `first` on the members of their envelopes, which may have the level that a line lacks.
-fn restore_envelopes(batch: &mut Batch, first: usize) {
-    let rows = batch.rows_in_envelopes(first);
-    batch.add_envelopes(&rows);
-    for at in rows {
-        let row = batch.rows[at];
-        batch.rows[at].level = row.level.or_else(|| record::level_of_fields(batch, &row));
-        if batch.rows[at].level.is_some() && batch.origin(&batch.rows[at]).wrapping == Some(Wrapping::Export)
-        {
-            super::fields::record_fields::remove(batch, at, "level");
-            if row.level.is_none() {
-                batch.rows[at].flags.set(RowFlags::LEVEL_OF_ENVELOPE);
-            }
-            let later = row_level::of_later_records(batch.text.stored(row.raw));
-            row_level::raise(batch, at, later);
-        }
     }
 }
 
@@ -472,6 +431,11 @@ impl Scan for Parse {
     }
 
     fn watch(&mut self, list: &mut StepList<'_>) {
+        if let Some(unwrap) = &mut self.unwrap
+            && list.settings.node.get("unwrap").is_none()
+        {
+            unwrap.spared = Some(list.paths());
+        }
         // Any log may be plain text.
         if !matches!(self.format, ParseFormat::Auto | ParseFormat::Text) {
             self.watch_format(list);
@@ -492,8 +456,10 @@ impl Scan for Parse {
         if let Some(zone) = self.zone {
             apply_zone_to_engine_times(batch, zone);
         }
-        if let Some(named) = &self.unwrap {
-            unwrap::split(&mut state.unwrap, batch, named);
+        if let Some(unwrap) = &self.unwrap {
+            let known = TimeGuesses::of(state);
+            unwrap::split(self, unwrap, state, batch);
+            TimeGuesses::of(state).warn_of_new(known, &batch.partition.name);
         }
         self.with_batch(state, batch, now, |work| work.apply());
         self.add_envelopes(state, batch, 0);

@@ -254,6 +254,7 @@ impl Map for Redact {
 
     fn watch(&mut self, list: &mut StepList<'_>) {
         list.hide_values();
+        list.paths().lock().hides_others |= list.settings.node.get("names").is_some();
         if let Some(chosen) = &mut self.chosen {
             chosen.watch(list);
         }
@@ -285,11 +286,6 @@ impl Redact {
         let done = self.redact(batch, chosen, key_records);
         batch.counts.redacted += done.masked;
         self.open_keys.keep(&batch.partition.key, done.key_records);
-
-        // A later `extract` reads these.
-        if !batch.inner_lines.is_empty() {
-            batch.with_inner_lines(|batch| _ = self.redact(batch, chosen, key_records));
-        }
         done.masked
     }
 
@@ -440,6 +436,10 @@ impl Redactor<'_> {
             let place = pairs.end - 1 - at;
             let is_outside = matches!(field.value, Cell::Text(span) | Cell::Json(span) if !raw.contains(span))
                 && !raw.contains(field.key);
+            if is_outside && self.is_described_secret(batch, field) {
+                batch.pairs[at].value = self.redact_value(batch, raw, field.value, true);
+                continue;
+            }
             if is_outside && self.clean_fields.has(&batch.text, place, field) {
                 continue;
             }
@@ -459,6 +459,19 @@ impl Redactor<'_> {
                 self.clean_fields.insert(place, field);
             }
         }
+    }
+
+    /// Whether the members beside a field of the envelope call it a secret, as `"name":"password"` does for `value`.
+    fn is_described_secret(&mut self, batch: &Batch, field: RecordField) -> bool {
+        let Cell::Text(value) = field.value else { return false };
+        if !matches!(batch.text.stored(field.key), b"value" | b"data") {
+            return false;
+        }
+
+        let envelope = batch.origin(&batch.rows[self.row]).envelope.as_bytes();
+        let mut found = Vec::new();
+        mask::search(self.rules, envelope, false, &|_| true, &mut self.layers, &mut found);
+        found.iter().any(|secret| envelope[secret.stored.clone()] == *batch.text.stored(value))
     }
 
     /// Masks a record that is a line of a private key, and notes where such a key begins and ends.

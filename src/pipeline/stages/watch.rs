@@ -13,9 +13,10 @@ mod step;
 mod step_list;
 mod warning;
 
+use crate::pipeline::stages::fields::field_path::FieldPath;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use memchr::memmem;
 
@@ -60,6 +61,25 @@ pub struct StepWatch {
     /// The caller reports the warnings, and not the engine.
     is_collected: bool,
     records: Arc<AtomicU64>,
+    paths: StepPaths,
+}
+
+/// The paths that the steps of a plan name. A stage may keep it, and then also sees those of the later stages.
+#[derive(Clone, Debug, Default)]
+pub struct StepPaths(Arc<Mutex<NamedPaths>>);
+
+/// The content of [`StepPaths`].
+#[derive(Debug, Default)]
+pub(crate) struct NamedPaths {
+    pub paths: Vec<FieldPath>,
+    /// Whether a stage also removes or masks fields that no path names.
+    pub hides_others: bool,
+}
+
+impl StepPaths {
+    pub(crate) fn lock(&self) -> MutexGuard<'_, NamedPaths> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 impl StepWatch {
@@ -94,6 +114,9 @@ impl StepWatch {
     }
 
     fn push(&mut self, stage: &'static str, offset: usize, probe: Probe, guard: Option<Expr>) -> Steps {
+        if let Probe::Field { path, .. } | Probe::Namesake { path } = &probe {
+            self.paths.lock().paths.push(*path);
+        }
         let step = Arc::new(Step::new(stage, offset, probe, guard));
         self.steps.push(step.clone());
         Steps(vec![step])

@@ -22,10 +22,10 @@ impl RowTotals {
         let counts = &self.counts;
         let events = self.alive + counts.dropped;
         RowAccount {
-            rows: counts.read.saturating_sub(counts.inner_lines),
-            split: counts.inner_lines - counts.inner_joined,
-            records: events.saturating_sub(counts.emitted + counts.blank),
-            joined: counts.joined - counts.inner_joined,
+            rows: counts.read,
+            split: counts.further_records,
+            records: (events + counts.further_records).saturating_sub(counts.emitted + counts.blank),
+            joined: counts.joined,
             blank: counts.blank,
         }
     }

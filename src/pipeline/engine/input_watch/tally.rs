@@ -150,7 +150,7 @@ impl Tally {
     /// Whether a row has its envelope's level, although most lines of the batch or of its log have their own.
     fn has_doubtful_envelopes(&self, batch: &Batch) -> bool {
         let borrowed = batch.rows.iter().filter(|row| row.flags.has(RowFlags::LEVEL_OF_ENVELOPE)).count();
-        let is_wrapped = batch.inner_lines.layout.is_some()
+        let is_wrapped = batch.layout.is_some()
             || batch.rows.first().is_some_and(|row| batch.origin(row).wrapping.is_some());
         if borrowed == 0 && !is_wrapped {
             return false;

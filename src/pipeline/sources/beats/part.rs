@@ -64,7 +64,7 @@ impl WindowPart {
         let mut parts = Parts { fields, layout: &CATALOG.unlisted.layout };
         let time = parts.take(Part::Time, |value| parse_rfc3339(value.as_str()?.as_bytes()));
         self.is_unique |= time.is_some() && is_of_file;
-        let Unwrapped { line, origin, stream, level, .. } = self.unwrapper.unwrap(&mut parts);
+        let Unwrapped { line, origin, stream, level, .. } = self.unwrapper.unwrap(&mut parts, &text);
         let origin = to_origin(origin, &parts.fields);
         whole.time = time.unwrap_or(NO_TIME);
         whole.stream = stream;

@@ -1,4 +1,4 @@
-//! Frames a MessagePack record for the [unwrapper](crate::pipeline::sources::shared::envelope), and renders the members that it leaves.
+//! Frames a MessagePack record by the [catalog](crate::pipeline::sources::shared::envelope), and renders the members beside its line.
 
 use std::borrow::Cow;
 
@@ -9,8 +9,7 @@ use crate::pipeline::sources::container_files::pod_origin;
 use crate::pipeline::sources::shared::envelope::catalog::CATALOG;
 use crate::pipeline::sources::shared::envelope::fields::Value;
 use crate::pipeline::sources::shared::envelope::layout::{EnvelopeLayout, Part};
-use crate::pipeline::sources::shared::envelope::parts::Parts;
-use crate::pipeline::sources::shared::envelope::unwrapper::{Unwrapped, Unwrapper};
+use crate::pipeline::sources::shared::envelope::parts::{Parts, to_stream};
 use crate::pipeline::sources::shared::receiver::relayed_lines::{MAX_ENVELOPE_BYTES, MAX_NAME_BYTES};
 
 /// Maximum number of members in a record that is taken apart.
@@ -83,14 +82,14 @@ impl<'a> Record<'a> {
             .find(|(form, parts)| form.has_mark(&parts.fields))?;
         let (time_key, time) =
             parts.find(Part::Time, |value| parse_rfc3339(value.as_str()?.as_bytes())).unzip();
-        let Unwrapped { line, stream, .. } = Unwrapper::default().unwrap(&mut parts);
-        if line?.trim_ascii().is_empty() && stream == OutputStream::None {
-            return None;
-        }
+        let stream = parts.take(Part::Stream, to_stream).unwrap_or_default();
 
         // The engine may split a line inside a character, so a part must keep its bytes.
         let key = parts.layout.names(Part::Line).next()?.as_bytes();
         let text = self.text(key)?;
+        if text.trim_ascii().is_empty() && stream == OutputStream::None {
+            return None;
+        }
         let envelope = self.to_envelope(text, |name| match name {
             b"stream" | b"logtag" | b"_p" => stream != OutputStream::None,
             _ => name == key || Some(name) == time_key.map(str::as_bytes),
@@ -104,7 +103,7 @@ impl<'a> Record<'a> {
         let texts = layout
             .own_names()
             .filter_map(|name| Some((name, Value::String(to_text(self.text(name.as_bytes())?)))));
-        Parts::open(texts.collect(), layout)
+        Parts { fields: texts.collect(), layout }
     }
 
     /// See [`RelayedLine::envelope`].

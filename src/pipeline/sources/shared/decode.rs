@@ -26,7 +26,6 @@ mod since;
 mod stream_positions;
 #[cfg(any(test, feature = "faults"))]
 pub mod testing;
-mod unwrapped;
 mod zone_sample;
 
 pub(crate) use crate::base::event::template_of;
@@ -46,7 +45,6 @@ pub(crate) use prefix::{owner_of_pod, service_of_task};
 pub(crate) use row_edit::edit_rows;
 pub use since::drop_before;
 pub use stream_positions::{StreamPositions, first_after, read_line};
-pub(crate) use unwrapped::UnwrappedPrefix;
 pub(crate) use zone_sample::{rival_zone, sample_zone};
 
 use crate::base::event::{

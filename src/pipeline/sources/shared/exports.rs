@@ -1,22 +1,21 @@
-//! Unwraps the exports of log services, and bundles, for the reading commands.
+//! Frames the exports of log services into rows, and unpacks bundles, for the reading commands.
 //!
 //! * `documents`, `tables` and `text` frame each form of the catalog into records with named fields.
 //! * `unlisted` finds the form of any other table or document.
-//! * `newest_first` finds an ordinary log in reverse order, whose rows are only sorted.
-//! * `entry_builder` passes each record to the [unwrapper](super::envelope). Its line is then parsed like any other.
+//! * `newest_first` finds any other log in reverse order, whose lines stay as they are.
+//! * Each record becomes a line of JSON that names its form. `parse` [unwraps](super::envelope) it like a shipper's.
 //! * Exports are often newest first or ordered by stream, so `conversion` sorts them, through temporary files.
 //!
 //! Pipelines do not sort: a sorted copy has no position to resume at.
 
 mod conversion;
 mod documents;
-mod entry;
-mod entry_builder;
 mod files;
 mod newest_first;
 mod pieces;
 mod tables;
 mod text;
+mod tied_rows;
 mod unlisted;
 
 use std::borrow::Cow;
@@ -27,18 +26,25 @@ use std::time::{Duration, Instant};
 use memchr::memmem;
 
 use super::ExportOptions;
+use crate::base::event::envelope::EnvelopeFields;
 use crate::base::lexer::encoding::without_mark;
 use crate::base::lexer::json;
 use crate::base::telemetry::Progress;
 use crate::pipeline::sources::shared::envelope::catalog::{CATALOG, Form};
+use crate::pipeline::sources::shared::envelope::sampled_form::SampledForm;
 use crate::pipeline::sources::shared::envelope::text_header::{self, MAX_LEADING_LINES};
 use conversion::Conversion;
 pub(crate) use files::UnwrappedFiles;
-use newest_first::NewestFirst;
+use newest_first::TimePlace;
 use pieces::{Piece, PieceSink};
+pub(crate) use tables::{Columns, TableLine};
+use unlisted::Sample;
 
 /// The number of bytes that decide the form. They must hold the first record.
 pub(crate) const HEAD_BYTES: usize = 256 << 10;
+
+/// Limit on a framed row. JSON's escapes may make it longer than its record.
+pub(crate) const MAX_ROW: usize = super::decode::MAX_LINE_LIMIT;
 
 /// The documents that may precede the first one with logs, such as the Collector's metrics.
 const MAX_LEADING_DOCUMENTS: usize = 20;
@@ -51,6 +57,8 @@ const LIVE_DELAY: Duration = Duration::from_secs(1);
 pub(crate) struct Export {
     form: Cow<'static, Form>,
     rows: Rows,
+    /// Where the rows have their lines, if they are envelopes.
+    roles: Option<SampledForm>,
 }
 
 /// How an export is split into rows.
@@ -59,20 +67,37 @@ enum Rows {
     /// By its form's pattern, or else as JSON.
     OfForm,
     Table(tables::Header),
-    NewestFirst(Box<NewestFirst>),
+    NewestFirst(TimePlace),
 }
 
 impl Export {
     /// Finds the form of the text that starts with `head`.
     pub(crate) fn detect(head: &[u8], options: &ExportOptions) -> Option<Export> {
         let head = without_mark(head);
-        match Export::find_listed(head) {
-            Some(export) => Some(unlisted::complete(export, head, options)),
-            None => unlisted::detect(head, options).or_else(|| {
-                let rows = Rows::NewestFirst(Box::new(NewestFirst::detect(head, &options.named)?));
-                Some(Export { form: Cow::Owned(Form::named("a log whose newest line is first")), rows })
-            }),
+        if let Some(mut export) = Export::find_listed(head) {
+            export.decide_roles(&Sample::take(&export, head), &options.named);
+            return Some(export);
         }
+        unlisted::detect(head, &options.named).or_else(|| newest_first::detect(head, &options.named))
+    }
+
+    /// Asks for the layout that `parse` will find in the framed rows.
+    fn decide_roles(&mut self, sample: &Sample, named: &EnvelopeFields) {
+        self.roles = SampledForm::infer(&Vec::from_iter(sample.rows.iter().map(Vec::as_slice)), named);
+        if let Some(roles) = &self.roles {
+            self.form.to_mut().layout = roles.layout().clone();
+        }
+    }
+
+    /// The columns of the text that starts with `head`, if that is a table.
+    pub(crate) fn columns_of(mut head: &[u8], named: &EnvelopeFields) -> Option<Columns> {
+        if tables::headers(head).is_empty() {
+            return None;
+        }
+        let export =
+            Export::detect(head, &ExportOptions { named: named.clone(), ..ExportOptions::default() })?;
+        let Rows::Table(header) = export.rows else { return None };
+        Columns::read(&mut head, header, &export.form).ok()
     }
 
     /// The name of a line's service, if that keeps appending lines that are lists of records.
@@ -85,7 +110,7 @@ impl Export {
     }
 
     fn listed(form: &'static Form, header: Option<tables::Header>) -> Export {
-        Export { form: Cow::Borrowed(form), rows: header.map_or(Rows::OfForm, Rows::Table) }
+        Export { form: Cow::Borrowed(form), rows: header.map_or(Rows::OfForm, Rows::Table), roles: None }
     }
 
     fn find_listed(head: &[u8]) -> Option<Export> {
@@ -97,7 +122,9 @@ impl Export {
         let lines = String::from_utf8_lossy(&start[..memchr::memrchr(b'\n', start).unwrap_or(start.len())]);
         let found = CATALOG.exports.iter().find_map(|form| match &form.text {
             Some(pattern) => {
-                text_header::fits(&lines, pattern.get(), form).then_some(Export::listed(form, None))
+                let pattern = pattern.get();
+                let has_time = pattern.capture_names().any(|name| name == Some("time"));
+                (has_time && text_header::fits(&lines, pattern, form)).then_some(Export::listed(form, None))
             }
             None => {
                 let (header, _) = headers.iter().find(|(_, names)| form.table && form.fits(names))?;
@@ -159,14 +186,14 @@ impl Export {
         input.consume(mark);
         match (&self.rows, &self.form.text) {
             (Rows::Table(header), _) => tables::read(input, *header, &self.form, sink),
-            (Rows::NewestFirst(log), _) => log.read(input, sink),
+            (Rows::NewestFirst(time), _) => newest_first::read(input, time, sink),
             (Rows::OfForm, Some(pattern)) => text::read(input, pattern.get(), &self.form, sink),
             (Rows::OfForm, None) => documents::read(input, &self.form, sink),
         }
     }
 
-    /// Writes the export as lines for the decoder, also the part before an error. `input` returns `WouldBlock` whenever
-    /// it has had to wait.
+    /// Writes the export as sorted rows, also the part before an error. `input` returns `WouldBlock` whenever it has had to
+    /// wait. `longest` rises to the length of the longest row.
     pub(crate) fn convert(
         self,
         name: &str,
@@ -174,14 +201,19 @@ impl Export {
         out: impl Write,
         options: ExportOptions,
         progress: &Progress,
+        longest: &mut usize,
     ) -> io::Result<()> {
-        progress.note_layout(name, &self.form.describe());
-        let conversion = RefCell::new(Conversion::new(&self.form, &options, out));
+        progress.note_layout(
+            name,
+            &self.form.describe(self.roles.as_ref().map_or("", |roles| &roles.description)),
+        );
+        let conversion = RefCell::new(Conversion::new(&self, &options, out));
         let input = FlushingReader { input, conversion: &conversion, flushed_at: Instant::now() };
         let read = self.read(&mut BufReader::with_capacity(64 << 10, input), &mut |piece| {
             conversion.borrow_mut().add(piece)
         });
         let mut conversion = conversion.into_inner();
+        *longest = conversion.longest.max(*longest);
         conversion.flush()?;
         read?;
         let omissions = conversion.omissions();

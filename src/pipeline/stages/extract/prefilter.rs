@@ -235,11 +235,6 @@ impl FamilySearch {
 /// The fields beside a line of an export. The service may have taken them out of the line.
 #[inline]
 fn unwrapped_fields<'a>(batch: &'a Batch, row: &Row) -> Option<&'a [u8]> {
-    if !batch.inner_lines.lifted_from.is_empty()
-        && let Some(envelope) = batch.inner_lines.lifted_from.get(&row.key)
-    {
-        return Some(batch.text.stored(*envelope));
-    }
     (row.origin != 0 && batch.origin(row).wrapping.is_some()).then(|| batch.origin(row).envelope.as_bytes())
 }
 

@@ -169,5 +169,9 @@ fn build_row(batch: &mut Batch, event: &SyntheticEvent) -> Row {
         ..Row::default()
     };
     row.flags.set(RowFlags::EMITTED);
+    if let Some(stream) = event.record.envelope_stream {
+        row.stream = stream;
+        row.flags.set(RowFlags::STREAM_OF_ENVELOPE);
+    }
     row
 }

@@ -45,6 +45,9 @@ pub struct RecordRef {
     pub seed: u128,
     /// See [`Row::source_stream`].
     pub stream: OutputStream,
+    /// The stream that only its envelope names.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub envelope_stream: Option<OutputStream>,
 }
 
 impl RecordRef {
@@ -58,6 +61,7 @@ impl RecordRef {
             records: row.records,
             seed: batch.seeds.get(usize::from(row.seed)).copied().unwrap_or(0),
             stream: row.source_stream(),
+            envelope_stream: (row.stream != row.source_stream()).then_some(row.stream),
         }
     }
 

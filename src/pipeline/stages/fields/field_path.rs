@@ -84,6 +84,13 @@ impl ResolvedPath {
     }
 }
 
+/// Whether a row may have further values of a field: from joined rows, or as `log_NAME` beside its envelope's.
+#[inline(always)]
+fn may_have_copies(batch: &Batch, row: usize) -> bool {
+    let row = &batch.rows[row];
+    row.records > 1 || row.origin != 0 && !batch.origin(row).envelope.is_empty()
+}
+
 impl FieldPath {
     /// A name in which `*` has no meaning, as the target of a write.
     pub fn new(written: &str) -> FieldPath {
@@ -149,27 +156,42 @@ impl FieldPath {
         KeyPath { text: self.own_name().as_bytes(), reach: self.reach }
     }
 
-    /// Visits the name's values in the [later rows](JOINED_ROWS) of a record.
+    /// Visits the name's values in the [later rows](JOINED_ROWS) of a record, and under `log_NAME`.
     pub fn visit_joined(&self, batch: &Batch, row: usize, visit: Visitor<'_>) {
-        if batch.rows[row].records > 1 {
-            self.for_joined_lists(|path| record_fields::visit(batch, row, path, |covered, _| visit(covered)));
+        if may_have_copies(batch, row) {
+            for text in self.paths_of_copies(batch, row) {
+                let path = KeyPath { text: text.as_bytes(), reach: self.reach.max(PathReach::Lists) };
+                record_fields::visit(batch, row, path, |covered, _| visit(covered));
+            }
         }
     }
 
     /// Removes those values. A stage that removes or replaces a field must not leave them readable.
     #[inline(always)]
     pub fn remove_joined(&self, batch: &mut Batch, row: usize) {
-        if batch.rows[row].records > 1 {
-            self.for_joined_lists(|path| record_fields::edit(batch, row, path, JsonEdit::Remove));
+        if may_have_copies(batch, row) {
+            for text in self.paths_of_copies(batch, row) {
+                let path = KeyPath { text: text.as_bytes(), reach: self.reach.max(PathReach::Lists) };
+                record_fields::edit(batch, row, path, JsonEdit::Remove);
+            }
         }
     }
 
     #[cold]
-    fn for_joined_lists(&self, mut apply: impl FnMut(KeyPath<'_>)) {
-        for prefix in JOINED_PREFIXES {
-            let text = format!("{prefix}{JOINED_ROWS}.{}", self.own_name());
-            apply(KeyPath { text: text.as_bytes(), reach: self.reach.max(PathReach::Lists) });
+    fn paths_of_copies(&self, batch: &Batch, row: usize) -> Vec<String> {
+        let name = self.own_name();
+        let mut paths = Vec::new();
+        if batch.rows[row].records > 1 {
+            paths.extend(JOINED_PREFIXES.map(|prefix| format!("{prefix}{JOINED_ROWS}.{name}")));
         }
+
+        let has =
+            |key: &str| record_fields::range(batch, row).any(|pair| record_fields::has_key(batch, pair, key));
+        let root = name.split('.').next().unwrap_or(name);
+        if !batch.origin(&batch.rows[row]).envelope.is_empty() && (has(root) || has(name)) {
+            paths.push(format!("log_{name}"));
+        }
+        paths
     }
 
     /// Finds the batch's columns that are above or below the path.

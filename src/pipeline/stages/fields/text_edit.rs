@@ -17,7 +17,6 @@ mod tests;
 use super::field_path::store_member;
 use super::record_fields;
 use crate::base::event::{Batch, Cell, Field, RecordField, RowFlags, Span, Value, json};
-use crate::base::masking::mask::UnescapedLayers;
 use field_change::{Evidence, FieldChange, has_envelope};
 use place_search::{PlaceSearch, TextRole};
 use splice::SplicedText;
@@ -70,22 +69,6 @@ impl TextEditor {
         }
     }
 
-    /// Notes that the stage removes a key, which may be the message of the line inside a shipper's record.
-    pub fn note_inner_message(&mut self, batch: &mut Batch, row: usize, name: &str) {
-        batch.with_inner_line(row, |batch| {
-            if field_of_key(batch, row, name, Some(Field::MESSAGE)) == Some(Field::MESSAGE) {
-                let old = Cell::Text(batch.rows[row].message);
-                self.changes.push(FieldChange::new(
-                    batch,
-                    Span::EMPTY,
-                    old,
-                    Cell::Missing,
-                    Evidence::Position,
-                ));
-            }
-        });
-    }
-
     /// Changes the texts as the event has changed since [`TextEditor::begin`].
     pub fn finish(&mut self, batch: &mut Batch, row: usize, new_message: NewMessage) {
         if batch.keeps_text {
@@ -97,45 +80,8 @@ impl TextEditor {
             return;
         }
 
-        let record = batch.rows[row];
-        let loses_message = self.has_changed_field_of_message(batch, row);
-        self.search.line =
-            batch.inner_lines.raw_of(&record).or(batch.inner_lines.is_empty().then_some(record.raw));
+        self.search.line = batch.rows[row].raw;
         self.edit_texts(batch, row);
-        // A later `extract` reads the line inside a shipper's record.
-        batch.with_inner_line(row, |batch| {
-            self.edit_inner_pairs(batch, row);
-            self.edit_texts(batch, row);
-        });
-        if loses_message {
-            batch.rows[row].message = Span::EMPTY;
-        }
-    }
-
-    /// Whether unwrapping has copied the message from a field, and no field has it any more.
-    fn has_changed_field_of_message(&self, batch: &Batch, row: usize) -> bool {
-        let record = &batch.rows[row];
-        if !record.flags.has(RowFlags::SEARCHED_WHOLE)
-            || record.message != self.message
-            || self.message.is_computed()
-        {
-            return false;
-        }
-
-        let mut scratch = Vec::new();
-        let message = batch.text.plain(record.message, &mut scratch);
-        let first_line = message.trim_ascii().split(|byte| *byte == b'\n').next().unwrap_or_default();
-        let mut layers = UnescapedLayers::default();
-        let mut has_message = |value: Cell| {
-            let (Cell::Text(span) | Cell::Json(span)) = value else { return false };
-            let mut is_found = false;
-            layers.for_each_layer(batch.text.stored(span), span.is_escaped(), |layer, _| {
-                is_found |= memchr::memmem::find(layer, first_line).is_some();
-            });
-            is_found
-        };
-        self.changes.iter().any(|change| has_message(change.old))
-            && !batch.record_fields(record).iter().any(|field| has_message(field.value))
     }
 
     /// The stages keep the order of the pairs, and append new ones.
@@ -199,16 +145,6 @@ impl TextEditor {
         let evidence = if self.message.is_computed() { Evidence::Context } else { Evidence::Message };
         let old = Cell::Text(self.message.computed(false));
         self.changes.push(FieldChange::new(batch, Span::EMPTY, old, new, evidence));
-    }
-
-    /// Gives the fields of an inner line the changes of their copies in the record.
-    fn edit_inner_pairs(&self, batch: &mut Batch, row: usize) {
-        record_fields::retain(batch, row, |batch, at| {
-            let pair = batch.pairs[at];
-            let Some(change) = self.changes.iter().find(|change| change.is_of(pair)) else { return true };
-            batch.pairs[at].value = change.new;
-            change.new != Cell::Missing
-        });
     }
 
     fn edit_texts(&mut self, batch: &mut Batch, row: usize) {

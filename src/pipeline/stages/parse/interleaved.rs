@@ -4,9 +4,9 @@
 //! quiet container is closed once the others have clearly moved on, and each batch is put back into the order of its lines.
 
 use super::state::{OpenRecordState, ParseState};
-use super::unwrap::first_time;
 use crate::base::event::{Batch, EventKey, Identity, MINUTE, NO_TIME, Nanos, SECOND};
-use crate::pipeline::grammar::formats::LineTime;
+use crate::pipeline::grammar::formats::{LineTime, parse_time, parse_time_prefix};
+use crate::pipeline::sources::shared::envelope::place;
 
 /// The time after which no further line of a record is expected, by the log's own times or by the clock.
 const QUIET_TIME: Nanos = SECOND;
@@ -60,9 +60,12 @@ pub(super) fn has_ended(record: &OpenRecordState, batch: &Batch, times: &BatchTi
 
 /// The time of an open record, taken for UTC if it has no zone.
 fn own_time(record: &OpenRecordState) -> Option<Nanos> {
-    let envelope =
-        record.origin.as_ref().map(|origin| origin.envelope.as_bytes()).filter(|text| !text.is_empty());
-    match first_time(envelope.or(record.pieces.first().map(|line| &**line))?)? {
+    let line = record.pieces.first()?;
+    let of_field = || place::fields(line).iter().find_map(|(_, found)| parse_time(&found.to_text(line)));
+    match parse_time_prefix(line.strip_prefix(b"[").unwrap_or(line))
+        .map(|(time, _)| time)
+        .or_else(of_field)?
+    {
         LineTime::Known(time) | LineTime::Local(time) => Some(time),
         _ => None,
     }

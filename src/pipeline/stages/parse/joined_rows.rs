@@ -15,7 +15,6 @@ use crate::base::event::json::{self, JsonType};
 use crate::base::event::{Batch, Cell, Level, RecordField, Row, escape};
 use crate::base::lexer::short_text::lossy_str;
 use crate::pipeline::grammar::key_aliases::{KeyRole, role};
-use crate::pipeline::sources::shared::envelope::place;
 
 /// A record with this many fields gains no more names. Further members are listed.
 const MAX_FIELDS: usize = 256;
@@ -53,7 +52,7 @@ impl JoinedRows {
         }
 
         let line = line.trim_ascii();
-        let changes = changed_members(&to_object(previous, b""), &to_object(own, line), b"", line);
+        let changes = changed_members(previous.as_bytes(), own.as_bytes(), b"", line);
         if let Some(object) = to_text(&changes) {
             self.bytes += object.len();
             self.changes.push(lossy_str(&object).into_owned());
@@ -77,7 +76,7 @@ impl JoinedRows {
         row.level = row.level.or(self.mark);
 
         let mut fields = batch.record_fields(row).to_vec();
-        let first = to_object(&batch.origin(row).envelope, b"").into_owned();
+        let first = batch.origin(row).envelope.clone().into_bytes();
         // The value is unknown for a field of the line.
         let mut known: FxHashMap<Cow<'_, [u8]>, &[u8]> =
             fields.iter().map(|field| (batch.text.stored(field.key).to_vec().into(), &b""[..])).collect();
@@ -113,7 +112,9 @@ impl JoinedRows {
             let key = batch.text.push(JOINED_ROWS.as_bytes()).computed(true);
             fields.push(RecordField { key, value: Cell::Json(list) });
         }
-        super::unwrap::set_fields(batch, row, &fields);
+        row.fields_start = batch.pairs.len() as u32;
+        row.fields_len = u16::try_from(fields.len()).unwrap_or(u16::MAX);
+        batch.pairs.extend_from_slice(&fields);
     }
 }
 
@@ -212,27 +213,6 @@ fn names_level(key: &[u8]) -> bool {
     has_word || key == b"status" || matches!(role(key), Some(KeyRole::Level(_)))
 }
 
-/// An envelope as a JSON object. One of text has the `key=value` pairs that precede its line.
-fn to_object<'a>(envelope: &'a str, line: &[u8]) -> Cow<'a, [u8]> {
-    let envelope = envelope.as_bytes();
-    if envelope.trim_ascii_start().starts_with(b"{") {
-        return envelope.trim_ascii_start().into();
-    }
-
-    let prefix = envelope.trim_ascii_end().strip_suffix(line).unwrap_or(envelope);
-    let to_member = |(name, found): (String, place::FoundLine)| {
-        let mut key = Vec::new();
-        escape::escape_into(name.as_bytes(), &mut key);
-
-        let mut value = vec![b'"'];
-        escape::escape_into(&found.to_text(prefix), &mut value);
-        value.push(b'"');
-        member_text(&key, &value)
-    };
-    let members = Vec::from_iter(place::fields(prefix).into_iter().map(to_member));
-    to_text(&members).unwrap_or_default().into()
-}
-
 fn member_text(key: &[u8], value: &[u8]) -> Vec<u8> {
     [b"\"", key, b"\":", value].concat()
 }
@@ -262,7 +242,6 @@ mod tests {
             (r#"{"name":"password","value":"b"}"#, Some(r#"{"name":"password","value":"b"}"#)),
             (r#"{"out":"{\"log\":\"at \\\"y\\\"\",\"n\":1}"}"#, Some(r#"{"out":{"n":1}}"#)),
             (r#"{"note":"{not json"}"#, Some(r#"{"note":"{not json"}"#)),
-            (r#"status=error order="A \"7\"" msg="at \"y\"""#, Some(r#"{"order":"A \"7\""}"#)),
         ] {
             let mut rows = JoinedRows::default();
             rows.add_row(previous, own, b"  at \"y\"");

@@ -14,6 +14,7 @@ mod next_line;
 mod open_record;
 mod origin_search;
 mod plain_view;
+mod row_lines;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -35,7 +36,7 @@ use super::{Parse, interleaved};
 use crate::base::event::NO_TIME;
 use crate::base::event::{
     Batch, Cell, Column, Field, FileLead, FlushReason, Identity, Level, Levels, Nanos, OutputStream, Row,
-    RowFlags, SharedOrigin, Span, Text, escape,
+    RowFlags, SharedOrigin, Span, Text, Wrapping, escape,
 };
 use crate::base::lexer::ansi::{self, ESC};
 use crate::pipeline::grammar::formats;
@@ -225,6 +226,12 @@ impl<'a> MultilineBatch<'a> {
             let Some(buffered) = open.buffered.as_ref().filter(|_| open.live) else { continue };
             let is_due = match (reason, buffered.last_time) {
                 (FlushReason::Idle, NO_TIME) => self.now > buffered.seen_at.saturating_add(JOIN_TIMEOUT),
+                // An envelope's clock may be ahead.
+                (FlushReason::Idle, last)
+                    if buffered.origin.as_ref().is_some_and(|own| own.is_unwrapped()) =>
+                {
+                    self.now > join_deadline(last).min(buffered.seen_at.saturating_add(JOIN_TIMEOUT))
+                }
                 (FlushReason::Idle, last) => self.now > join_deadline(last),
                 // An old record is part of a backlog, so its next line may not have been read yet.
                 (FlushReason::LivePause, last) => {
@@ -290,6 +297,11 @@ impl<'a> MultilineBatch<'a> {
         let orders = &mut self.state.slots[slot].zone_state.date_orders;
         *orders = orders.common(given).unwrap_or(given);
         self.state.slots[slot].zone_state.adopt(self.batch, row);
+        let shared = &self.batch.origins[origin];
+        if let Some(Wrapping::Envelope(marks)) = shared.wrapping {
+            // A shipper passes on the container engine's time together with the stream.
+            self.state.slots[slot].zone_state.may_be_shipped = marks.stream == OutputStream::None;
+        }
         while self.scratch.open.len() <= slot {
             self.scratch.open.push(OpenRecord::default());
         }
@@ -304,6 +316,14 @@ impl<'a> MultilineBatch<'a> {
             self.push_row(at, *row);
             return;
         }
+        if row.origin == 0 || !self.push_lines_of_row(at, row) {
+            self.place_line(at, row, None);
+        }
+    }
+
+    /// Joins a line, or starts a record with it. A later line of a row has a `known` link.
+    #[inline(always)]
+    fn place_line(&mut self, at: u32, row: &Row, known: Option<RowLink>) -> JoinDecision {
         let slot = self.slot(row);
         if row.engine_time != NO_TIME && row.engine_time > self.deadline {
             self.expire(row.engine_time, slot);
@@ -330,7 +350,9 @@ impl<'a> MultilineBatch<'a> {
         let may_belong = text_continues
             || row.origin != 0 && (self.batch.origin(row).wrapping.is_some() || self.may_await_frames(slot));
         let mark = if text_continues { self.more_serious_mark(open, &line) } else { None };
-        let link = if !may_belong {
+        let link = if let Some(link) = known.filter(|_| !is_call_line(line.view)) {
+            link
+        } else if !may_belong {
             RowLink::Unknown
         } else if mark.is_some_and(|mark| would_hide(mark, open, &line)) {
             RowLink::Apart
@@ -349,10 +371,9 @@ impl<'a> MultilineBatch<'a> {
         .decide();
 
         let ends_record = line.ends_record(self.parse, open, decision);
-        let is_inner = row.origin != 0 && row_link::is_inner_line(self.batch.origin(row));
         match decision {
             JoinDecision::Join => {
-                if row.origin != 0 && !is_inner {
+                if row.origin != 0 && known.is_none() {
                     self.keep_envelope(slot, row);
                     self.scratch.open[slot].joined_rows.add_mark(mark);
                 }
@@ -377,13 +398,10 @@ impl<'a> MultilineBatch<'a> {
         }
 
         self.scratch.view = scratch;
-        if is_inner {
-            self.batch.counts.inner_lines += 1;
-            self.batch.counts.inner_joined += u64::from(decision == JoinDecision::Join);
-        }
         if ends_record && self.scratch.open[slot].live {
             self.close(slot);
         }
+        decision
     }
 
     /// The level of a row that its service has marked as more serious than the open record's first.

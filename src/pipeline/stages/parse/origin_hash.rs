@@ -16,7 +16,7 @@ pub fn origin_hash(origin: &Origin) -> u64 {
 
 /// Like [`origin_hash`], but tells apart the writers whose lines must not be joined.
 pub fn writer_hash(shared: &SharedOrigin) -> u64 {
-    let writer = if let Some(Wrapping::Inferred { writer, .. }) = shared.wrapping { writer } else { 0 };
+    let writer = if let Some(Wrapping::Envelope(marks)) = shared.wrapping { marks.writer } else { 0 };
     let sender =
         shared.origin.label(SENDER_LABEL).map_or(0, |name| xxhash_rust::xxh3::xxh3_64(name.as_bytes()));
     origin_hash(&shared.origin) ^ (u64::from(writer) ^ sender) << 32

@@ -2,7 +2,7 @@
 
 use super::continuation::ContinuationState;
 use super::record::{analyse_first_line, level_from_prefix};
-use crate::base::event::{Batch, Cell, Field, Level, RecordField, RowFlags, Span, json};
+use crate::base::event::{Batch, Cell, Field, Level, RecordField, Row, RowFlags, Span, json};
 use crate::base::lexer::ansi;
 use crate::base::lexer::short_text::split_lines;
 use crate::pipeline::grammar::formats::{self, ParsedLine, logfmt, own_level};
@@ -68,9 +68,7 @@ pub(super) fn prefer_lines(batch: &mut Batch, first: usize) {
         // The mark may be meant for a later record that has no level.
         let level =
             later_levels(text).into_iter().map(|later| later.unwrap_or(Level::Error)).chain([stated]).max();
-        if level == row.level
-            || batch.record_fields(row).iter().any(|field| is_error_key(batch.text.stored(field.key)))
-        {
+        if level == row.level || has_error_field(batch, row) {
             continue;
         }
 
@@ -83,7 +81,7 @@ pub(super) fn prefer_lines(batch: &mut Batch, first: usize) {
 }
 
 /// The member of a JSON record that states its level, as a field. `raw` is the span of the record.
-pub(super) fn level_member(record: &[u8], raw: Span) -> Option<RecordField> {
+fn level_member(record: &[u8], raw: Span) -> Option<RecordField> {
     let (_, word) = own_level(record)?;
     let mut field = None;
     json::members(record, |member| {
@@ -96,9 +94,21 @@ pub(super) fn level_member(record: &[u8], raw: Span) -> Option<RecordField> {
     field
 }
 
-fn is_error_key(key: &[u8]) -> bool {
-    let key = key.to_ascii_lowercase();
-    ERROR_KEYS.iter().any(|start| key.starts_with(start.as_bytes()))
+/// Whether the mark of a warning or an error may only stand for a record's stream.
+pub(super) fn is_only_on_stderr(batch: &Batch, row: &Row) -> bool {
+    has_whole_header(batch, row) && !has_error_field(batch, row)
+}
+
+/// Whether a line is JSON, or has more of a header than a level.
+pub(super) fn has_whole_header(batch: &Batch, row: &Row) -> bool {
+    row.flags.has(RowFlags::JSON) || of_whole_line(batch.text.stored(row.raw)).is_some()
+}
+
+fn has_error_field(batch: &Batch, row: &Row) -> bool {
+    batch.record_fields(row).iter().any(|field| {
+        let key = batch.text.stored(field.key).to_ascii_lowercase();
+        ERROR_KEYS.iter().any(|start| key.starts_with(start.as_bytes()))
+    })
 }
 
 /// The level in a logger's header. A level alone is none, because a message may start with `Info: ` or `Warning: `.
@@ -125,7 +135,7 @@ fn of_whole_line(text: &[u8]) -> Option<Level> {
     if has_header && (parsed.time.is_some() || is_pythons) { parsed.level } else { None }
 }
 
-fn replace(batch: &mut Batch, at: usize, level: Option<Level>) {
+pub(super) fn replace(batch: &mut Batch, at: usize, level: Option<Level>) {
     batch.rows[at].level = level;
     batch.rows[at].flags.clear(RowFlags::LEVEL_OF_ENVELOPE);
     batch.set(at, Field::LEVEL_TEXT, Cell::Missing);

@@ -5,12 +5,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::base::event::envelope::{CONTINUATION, FURTHER_LINE, text_members};
+use crate::base::event::envelope::text_members;
 use crate::base::event::json::{self, JsonType};
 use crate::base::event::{Level, Nanos, SECOND, SharedOrigin, Wrapping};
-use crate::pipeline::grammar::formats::{LineTime, own_level, parse_time};
+use crate::pipeline::grammar::formats::{LineTime, parse_time};
 use crate::pipeline::grammar::key_aliases::{KeyRole, role};
-use crate::pipeline::sources::shared::envelope::place::pairs_of;
 
 /// The keys under which shippers and services number each row.
 const BOOKKEEPING: [&str; 9] =
@@ -48,9 +47,9 @@ pub(super) struct RecordEnvelopes<'a> {
 }
 
 impl<'a> RecordEnvelopes<'a> {
-    /// The last one that has members. The inner lines of an export's row have none.
+    /// The last one that has members.
     pub(super) fn latest(self) -> &'a str {
-        if ["", CONTINUATION, FURTHER_LINE].contains(&self.last) { self.first } else { self.last }
+        if self.last.is_empty() { self.first } else { self.last }
     }
 }
 
@@ -58,7 +57,6 @@ impl RowLink {
     pub(super) fn between(record: RecordEnvelopes<'_>, own: &SharedOrigin, is_blank: bool) -> RowLink {
         let first = record.first;
         match own.wrapping {
-            Some(Wrapping::Export) if own.envelope == CONTINUATION => RowLink::SameRow,
             Some(_) if is_blank => RowLink::of_blank_line(record, &own.envelope),
             // A shipper may relay several files under one tag.
             None if first != own.envelope && text_members(first) != text_members(&own.envelope) => {
@@ -121,25 +119,16 @@ pub(super) fn has_own_fields(record: RecordEnvelopes<'_>, own: &SharedOrigin) ->
 /// with the origin `first`.
 pub(super) fn more_serious_mark(first: Option<&SharedOrigin>, own: &SharedOrigin) -> Option<Level> {
     let level_of = |origin: &SharedOrigin| match origin.wrapping? {
-        Wrapping::Inferred { level: Some(level), .. } => Some(level),
-        _ => Some(own_level(origin.envelope.as_bytes())?.0),
+        Wrapping::Envelope(marks) => marks.level,
+        Wrapping::Client { .. } => None,
     };
     level_of(own).filter(|level| *level >= Level::Warn && Some(*level) > first.and_then(level_of))
-}
-
-/// Whether a line is the second or a later one of an export's row.
-pub(super) fn is_inner_line(origin: &SharedOrigin) -> bool {
-    origin.envelope == CONTINUATION || origin.envelope == FURTHER_LINE
 }
 
 /// The values of an envelope by their paths, without the line, the empty ones and the row's ids.
 fn fields_of(envelope: &[u8]) -> BTreeMap<Vec<u8>, &[u8]> {
     let mut fields = BTreeMap::new();
-    if envelope.starts_with(b"{") {
-        add_members(envelope, b"", &mut fields);
-    } else {
-        fields.extend(pairs_of(envelope));
-    }
+    add_members(envelope, b"", &mut fields);
 
     fields.retain(|path, value| {
         let is_empty = matches!(value.trim_ascii(), b"" | br"\n" | br"\r\n");

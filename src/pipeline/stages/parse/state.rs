@@ -139,6 +139,8 @@ pub struct ParseState {
     pub unwrap: UnwrapState,
     /// The scale of the levels that the records around those lines have.
     pub envelope_scale: LevelScale,
+    /// The state for resolving their times.
+    pub envelope_clock: ZoneState,
 }
 
 /// The slot of each origin and stream. It is built for each batch, so that a clone of the state need not copy it.
@@ -243,6 +245,7 @@ impl StageState for ParseState {
         let decisions = self.unwrap.save();
         if !decisions.is_empty() {
             saved["unwrap"] = serde_json::json!(decisions);
+            saved["envelope_clock"] = serde_json::json!(self.envelope_clock);
         }
         if !self.envelope_scale.is_new() {
             saved["envelope_scale"] = serde_json::json!(self.envelope_scale);
@@ -266,6 +269,7 @@ impl StageState for ParseState {
             batches: saved.batches,
             unwrap: UnwrapState::restore(saved.unwrap),
             envelope_scale: saved.envelope_scale,
+            envelope_clock: saved.envelope_clock,
         })
     }
 }
@@ -278,6 +282,8 @@ struct SavedParseState {
     unwrap: Vec<SavedDecision>,
     #[serde(default)]
     envelope_scale: LevelScale,
+    #[serde(default)]
+    envelope_clock: ZoneState,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -1117,7 +1117,10 @@ fn second_parse_extends_the_first() {
 #[test]
 fn an_unwrapped_record_keeps_its_shape_across_a_restart() {
     let parse = Parse {
-        unwrap: Some(EnvelopeFields { line: Some("text".into()), ..Default::default() }),
+        unwrap: Some(Unwrap {
+            named: serde_json::from_value(serde_json::json!({ "message": "text" })).unwrap(),
+            spared: None,
+        }),
         ..Parse::default()
     };
     let lines = [

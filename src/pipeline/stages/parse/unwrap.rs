@@ -2,30 +2,28 @@
 //!
 //! * The first rows of each origin decide their form.
 //! * [`mod@split`] narrows the rows to their lines, which `parse` then joins and parses like a bare log.
-//! * [`mod@merge`] parses each envelope as it would be without unwrapping, and adds the line's level, time and fields. A
-//!   record therefore loses nothing, and `extract` reads the line through [`Batch::with_inner_lines`].
-//!
-//! Tables and documents with a list of records are converted to lines before, by `pipeline/sources/shared/exports.rs`.
+//! * [`mod@complete`] gives each record the level, the stream and the other fields of its envelope.
 
-mod merge;
+mod complete;
+mod spared;
 mod split;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-pub(super) use merge::{merge, set_fields};
+pub(super) use complete::complete;
 pub(super) use split::split;
 
 use super::origin_hash::origin_hash;
 use crate::base::event::envelope::EnvelopeFields;
-use crate::base::event::{Batch, Row, RowFlags, SharedOrigin, is_container_id, json};
-use crate::pipeline::grammar::formats::{LineTime, parse_time, parse_time_prefix};
-use crate::pipeline::sources::shared::envelope::place;
+use crate::base::event::{Batch, Nanos, Row, RowFlags, SharedOrigin, is_container_id, json};
+use crate::base::lexer::short_text::lossy_str;
 use crate::pipeline::sources::shared::envelope::sample::rival_messages;
 use crate::pipeline::sources::shared::envelope::sampled_form::SampledForm;
-use crate::pipeline::sources::shared::exports::Export;
+use crate::pipeline::sources::shared::exports::{Columns, Export, TableLine};
+use crate::pipeline::stages::watch::StepPaths;
 
 /// The most records and bytes in a sample.
 const SAMPLE_RECORDS: usize = 200;
@@ -43,9 +41,29 @@ const MAX_DECISIONS: usize = 512;
 /// The subject of that decision.
 const NO_KEYS: u64 = 0;
 
+/// The settings for unwrapping.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Unwrap {
+    pub named: EnvelopeFields,
+    /// Unless the user has asked for unwrapping, it takes none of these fields away: a `drop` of one would let its text pass.
+    pub spared: Option<StepPaths>,
+}
+
+impl Unwrap {
+    fn is_automatic(&self) -> bool {
+        self.named == EnvelopeFields::default()
+    }
+}
+
 /// The decisions of one partition. A restart keeps the forms, and takes a new sample of an ordinary log.
 #[derive(Clone, Debug, Default)]
-pub struct UnwrapState(Vec<Arc<Decision>>);
+pub struct UnwrapState {
+    decisions: Vec<Arc<Decision>>,
+    /// The servers whose rows after the sample have had the counts of mcpp's sinks.
+    counted: Arc<BTreeSet<String>>,
+    /// The origin and the time in the last header of a text.
+    last_header: Option<(Arc<SharedOrigin>, Nanos)>,
+}
 
 #[derive(Clone, Debug, Default)]
 struct Decision {
@@ -55,8 +73,9 @@ struct Decision {
     form: Option<Arc<SampledForm>>,
     /// `None` once the decision is final.
     sample: Option<Vec<Vec<u8>>>,
-    /// The origin that the last header of a text has named. The lines without a header belong to it.
-    last_server: Option<Arc<SharedOrigin>>,
+    is_restored: bool,
+    /// Set if the lines are rows of CSV, which are framed first.
+    table: Option<Arc<Columns>>,
 }
 
 /// A decision in the saved state.
@@ -66,51 +85,56 @@ pub(super) struct SavedDecision {
     #[serde(rename = "layout")]
     form: Option<SampledForm>,
     is_final: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    table: Option<Columns>,
 }
 
 impl UnwrapState {
     pub(super) fn save(&self) -> Vec<SavedDecision> {
-        if self.0.iter().all(|decision| decision.form.is_none()) {
+        if self.decisions.iter().all(|decision| decision.form.is_none()) {
             return Vec::new();
         }
         let save = |decision: &Arc<Decision>| SavedDecision {
             origin: decision.origin,
             form: decision.form.as_deref().cloned(),
             is_final: decision.sample.is_none() && decision.form.is_some(),
+            table: decision.table.as_deref().cloned(),
         };
-        self.0.iter().map(save).collect()
+        self.decisions.iter().map(save).collect()
     }
 
     pub(super) fn restore(saved: Vec<SavedDecision>) -> UnwrapState {
-        let restore = |SavedDecision { origin, form, is_final }| {
+        let restore = |SavedDecision { origin, form, is_final, table }| {
             Arc::new(Decision {
                 origin,
                 form: form.map(Arc::new),
                 sample: (!is_final).then(Vec::new),
-                last_server: None,
+                is_restored: true,
+                table: table.map(Arc::new),
             })
         };
-        UnwrapState(saved.into_iter().take(MAX_DECISIONS + 1).map(restore).collect())
+        let decisions = saved.into_iter().take(MAX_DECISIONS + 1).map(restore).collect();
+        UnwrapState { decisions, ..UnwrapState::default() }
     }
 
     /// A hash of the decided forms; `None` for an ordinary log.
     pub fn forms_hash(&self) -> Option<u64> {
-        let forms = Vec::from_iter(self.0.iter().filter_map(|decision| decision.form.as_deref()));
+        let forms = Vec::from_iter(self.decisions.iter().filter_map(|decision| decision.form.as_deref()));
         (!forms.is_empty())
             .then(|| xxhash_rust::xxh3::xxh3_64(serde_json::json!(forms).to_string().as_bytes()))
     }
 
     /// The index of the decision for a hash. It is added if there are fewer than `limit`.
     fn index_of(&mut self, origin: u64, limit: usize) -> Option<u16> {
-        if let Some(index) = self.0.iter().position(|decision| decision.origin == origin) {
+        if let Some(index) = self.decisions.iter().position(|decision| decision.origin == origin) {
             return Some(index as u16);
         }
-        if self.0.len() >= limit {
+        if self.decisions.len() >= limit {
             return None;
         }
 
-        self.0.push(Arc::new(Decision::open(origin)));
-        Some(self.0.len() as u16 - 1)
+        self.decisions.push(Arc::new(Decision::open(origin)));
+        Some(self.decisions.len() as u16 - 1)
     }
 
     /// The index of the decision for the records that have the keys of this one.
@@ -124,16 +148,12 @@ impl UnwrapState {
 
     /// The form of the batch's log, if that has only one origin.
     fn only_form(&self, batch: &Batch) -> Option<&SampledForm> {
-        let [only] = &self.0[..] else { return None };
+        let [only] = &self.decisions[..] else { return None };
         if only.form.is_some() && only.origin == origin_hash(&batch.origins[0].origin) {
             only.form.as_deref()
         } else {
             None
         }
-    }
-
-    fn form(&self, index: u16) -> Option<&SampledForm> {
-        self.0.get(usize::from(index))?.form.as_deref()
     }
 }
 
@@ -143,9 +163,10 @@ impl Decision {
     }
 
     /// Adds records to an open sample, and decides again.
-    fn extend(&mut self, records: impl Iterator<Item = Vec<u8>>, named: &EnvelopeFields, log: &str) {
+    fn extend(&mut self, records: impl Iterator<Item = Vec<u8>>, unwrap: &Unwrap, log: &str) {
         let Some(sample) = &mut self.sample else { return };
-        let is_first = sample.is_empty();
+        let earlier = sample.len();
+        let is_first = earlier == 0;
         let mut bytes: usize = sample.iter().map(Vec::len).sum();
         for record in records {
             if sample.len() == SAMPLE_RECORDS || bytes > SAMPLE_BYTES {
@@ -155,35 +176,84 @@ impl Decision {
             sample.push(record);
         }
 
-        let found = SampledForm::infer(&Vec::from_iter(sample.iter().map(Vec::as_slice)), named);
-        if is_first {
-            named.warn_of_missing(log, |name| {
-                sample.iter().any(|record| place::text_of(record, name).is_some())
-            });
-            let rivals = rival_messages(&Vec::from_iter(sample.iter().map(Vec::as_slice)));
-            if !rivals.is_empty()
-                && named.line.is_none()
-                && found.as_ref().is_none_or(SampledForm::is_own_line)
-            {
-                tracing::warn!(
-                    "the message of {log} may be in `{}`, so each record is its own; name one with `--message-field` or \
-                     `unwrap: {{ message: … }}`",
-                    rivals.join("` or `")
-                );
-            }
-            if let Some(service) = sample.first().and_then(|record| Export::live_list_of(record)) {
-                tracing::warn!(
-                    "each line of {log} is a list of {service}'s records, and is read as one JSON record; to get them, pipe the \
-                     file into `mcpp logs -`, or send them to the source `otlp`"
-                );
-            }
+        // A slowly growing log is judged again whenever its sample has doubled.
+        let is_final = sample.len() >= MIN_SAMPLE_RECORDS || bytes > SAMPLE_BYTES;
+        if !is_final && sample.len().checked_ilog2() == earlier.checked_ilog2() {
+            return;
         }
 
-        // Held records still need the form that has split them.
-        self.form = found.map(Arc::new).or(self.form.take());
-        if sample.len() >= MIN_SAMPLE_RECORDS || bytes > SAMPLE_BYTES {
+        if self.table.is_none() {
+            self.table = find_table(sample, &unwrap.named, log, is_first).map(Arc::new);
+        }
+        let framed = self.table.as_deref().map(|table| frame_all(table, sample));
+        let rows = Vec::from_iter(framed.as_ref().unwrap_or(sample).iter().map(Vec::as_slice));
+        let found = SampledForm::infer(&rows, &unwrap.named);
+        if is_first {
+            warn_of_undecided(&rows, found.as_ref(), &unwrap.named, log);
+        }
+        if let Some(name) =
+            unwrap.spared.as_ref().and_then(|needed| spared::find(needed, found.as_ref()?, &rows))
+        {
+            tracing::warn!(
+                "the rows of {log} are not unwrapped, because a stage needs their field `{name}`; write `unwrap: false` in \
+                 `parse` to keep it so, or `unwrap: true` and name the fields of the records"
+            );
+            *self = Decision { origin: self.origin, ..Decision::default() };
+            return;
+        }
+
+        // After a restart, a few rows say less than the saved form.
+        if found.is_some() || !self.is_restored {
+            self.form = found.map(Arc::new);
+        }
+        if is_final {
             self.sample = None;
         }
+    }
+}
+
+/// The columns of a table that starts with these lines, if each has one row.
+fn find_table(lines: &[Vec<u8>], named: &EnvelopeFields, log: &str, warns: bool) -> Option<Columns> {
+    let columns = Export::columns_of(&[lines.join(&b'\n'), b"\n".to_vec()].concat(), named)?;
+    let mut reader = columns.reader();
+    if lines.iter().all(|line| columns.frame(line, &mut reader) != TableLine::OpenCell) {
+        return Some(columns);
+    }
+    if warns {
+        tracing::warn!(
+            "{log} is a table with cells of several lines, so it is read as text; `mcpp logs FILE` reads its rows"
+        );
+    }
+    None
+}
+
+fn frame_all(table: &Columns, lines: &[Vec<u8>]) -> Vec<Vec<u8>> {
+    let mut reader = table.reader();
+    let frame = |line: &Vec<u8>| {
+        if let TableLine::Row(row) = table.frame(line, &mut reader) { Some(row) } else { None }
+    };
+    lines.iter().filter_map(frame).collect()
+}
+
+/// Says what the first rows of a log leave open.
+fn warn_of_undecided(rows: &[&[u8]], form: Option<&SampledForm>, named: &EnvelopeFields, log: &str) {
+    if let Some(form) = form {
+        named.warn_of_missing(log, |name| rows.iter().any(|row| form.has_field(&lossy_str(row), name)));
+    }
+
+    let rivals = rival_messages(rows);
+    if !rivals.is_empty() && form.is_none_or(SampledForm::is_own_line) {
+        tracing::warn!(
+            "the message of {log} may be in `{}`, so each record is its own; name one with `--message-field` or \
+             `unwrap: {{ message: … }}`",
+            rivals.join("` or `")
+        );
+    }
+    if let Some(service) = rows.first().and_then(|record| Export::live_list_of(record)) {
+        tracing::warn!(
+            "each line of {log} is a list of {service}'s records, and is read as one JSON record; to get them, pipe the \
+             file into `mcpp logs -`, or send them to the source `otlp`"
+        );
     }
 }
 
@@ -212,8 +282,8 @@ fn decision_of(state: &mut UnwrapState, scopes: &[Scope], batch: &Batch, row: &R
 }
 
 /// Adds a batch to the open samples. Returns the scope of each of its origins.
-fn decide(state: &mut UnwrapState, batch: &Batch, named: &EnvelopeFields) -> Vec<Scope> {
-    let is_automatic = *named == EnvelopeFields::default();
+fn decide(state: &mut UnwrapState, batch: &Batch, unwrap: &Unwrap) -> Vec<Scope> {
+    let is_automatic = unwrap.is_automatic();
     let mut scopes = Vec::with_capacity(batch.origins.len());
     for shared in &batch.origins {
         // A container's log is no shipper's output, by whichever driver it has come.
@@ -230,37 +300,29 @@ fn decide(state: &mut UnwrapState, batch: &Batch, named: &EnvelopeFields) -> Vec
     }
 
     // A saved form may stem from other settings, or from another catalog.
-    for decision in &mut state.0 {
-        if decision
-            .form
-            .as_ref()
-            .is_some_and(|form| form.named != *named || form.listed.is_some() && form.listed_form().is_none())
-        {
+    for decision in &mut state.decisions {
+        if decision.form.as_ref().is_some_and(|form| {
+            form.named != unwrap.named || form.listed.is_some() && form.listed_form().is_none()
+        }) {
             *decision = Arc::new(Decision::open(decision.origin));
         }
     }
 
-    if !scopes.contains(&Scope::Shared) && state.0.iter().all(|decision| decision.sample.is_none()) {
+    if !scopes.contains(&Scope::Shared) && state.decisions.iter().all(|decision| decision.sample.is_none()) {
         return scopes;
     }
 
     let mut sampled: BTreeMap<usize, Vec<&Row>> = BTreeMap::new();
     for row in &batch.rows {
         if let Some(index) = decision_of(state, &scopes, batch, row).map(usize::from)
-            && state.0[index].sample.is_some()
+            && state.decisions[index].sample.is_some()
         {
             sampled.entry(index).or_default().push(row);
         }
     }
     for (index, rows) in sampled {
         let records = rows.iter().map(|row| batch.text.plain(row.raw, &mut Vec::new()).to_vec());
-        Arc::make_mut(&mut state.0[index]).extend(records, named, &batch.partition.name);
+        Arc::make_mut(&mut state.decisions[index]).extend(records, unwrap, &batch.partition.name);
     }
     scopes
-}
-
-/// The first time among the fields of a record, or at its start.
-pub(super) fn first_time(record: &[u8]) -> Option<LineTime> {
-    let of_field = || place::fields(record).iter().find_map(|(_, found)| parse_time(&found.to_text(record)));
-    parse_time_prefix(record.strip_prefix(b"[").unwrap_or(record)).map(|(time, _)| time).or_else(of_field)
 }

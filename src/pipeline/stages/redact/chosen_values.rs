@@ -74,11 +74,7 @@ impl ChosenValues {
         }
         batch.counts.redacted += values.count;
 
-        let mut rewriter = Rewriter::new(self, batch);
-        rewriter.rewrite_rows(batch, &values.rows);
-        if !batch.inner_lines.is_empty() {
-            batch.with_inner_lines(|batch| rewriter.rewrite_rows(batch, &values.rows));
-        }
+        Rewriter::new(self, batch).rewrite_rows(batch, &values.rows);
     }
 }
 

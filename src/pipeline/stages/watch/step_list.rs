@@ -2,9 +2,9 @@
 
 use std::ops::Range;
 
-use super::StepWatch;
 use super::probe::{NameUse, Need, Probe};
 use super::step::Steps;
+use super::{StepPaths, StepWatch};
 use crate::base::config::Settings;
 
 use crate::base::event::{Field, FieldType, Schema};
@@ -58,6 +58,11 @@ impl<'a> StepList<'a> {
     /// Notes that the stage masks or removes values, which no example may then show.
     pub fn hide_values(&mut self) {
         self.watch.hides_values = true;
+    }
+
+    /// The paths that all stages name.
+    pub fn paths(&self) -> StepPaths {
+        self.watch.paths.clone()
     }
 
     fn is_declared(&self, field: Field) -> bool {

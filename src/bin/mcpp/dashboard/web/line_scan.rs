@@ -11,7 +11,7 @@ use super::params::{Cursor, TimeRange};
 use super::problem::Problem;
 use super::read_queue::Stop;
 use mcpp::base::event::reducer::Reducer;
-use mcpp::base::event::{Batch, EventId, NO_TIME, Nanos, Row, RowFlags, SECOND, Wrapping};
+use mcpp::base::event::{Batch, EventId, NO_TIME, Nanos, Row, RowFlags, SECOND};
 use mcpp::base::lexer::export_line::parse_id;
 use mcpp::base::wording::count;
 use mcpp::pipeline::sinks::file::parse_sequence;
@@ -135,11 +135,8 @@ impl<C> ScanSink<C> {
 /// An event's own id depends on its file's path, and each read unpacks a bundle or an export to another one.
 fn id_in_file(batch: &Batch, row: &Row) -> EventId {
     let origin = batch.origin(row);
-    let has_offset = origin.wrapping != Some(Wrapping::Export) || row.flags.has(RowFlags::EMITTED);
-    let offset = if has_offset { row.position } else { 0 };
-
     let place =
-        [xxh3_64(batch.partition.name.as_bytes()), xxh3_64(&origin.json), offset, row.key.index.into()];
+        [xxh3_64(batch.partition.name.as_bytes()), xxh3_64(&origin.json), row.position, row.key.index.into()];
     let seed = xxh3_64(place.map(u64::to_le_bytes).as_flattened());
     EventId(xxh3_128_with_seed(
         batch.text.plain(row.message, &mut Vec::new()),

@@ -78,9 +78,6 @@ impl Framing {
 /// Detects the framing from the first bytes. Ignores the last line, which may be incomplete, unless it is the only one.
 pub fn sniff(head: &[u8]) -> Framing {
     let head = without_mark(&head[..head.len().min(SNIFF_BYTES)]);
-    if super::UnwrappedPrefix::starts(head) {
-        return Framing::Lines(PrefixLayout { naming: super::PrefixNaming::Unwrapped, timed: false });
-    }
     let mut lines: Vec<&[u8]> = head.split(|&b| b == b'\n').take(SNIFF_LINES + 1).collect();
     if lines.len() > 1 {
         lines.pop();

@@ -18,7 +18,7 @@ use serde_json::{Value, json};
 use super::json_file::SPLIT_LEN;
 use super::prefix::{LinePrefix, PrefixLayout, PrefixNaming, owner_of_pod, service_of_task};
 use super::zone_sample::{ZoneSearch, rival_zone};
-use super::{UnwrappedPrefix, client_log, template_of};
+use super::{client_log, template_of};
 use super::{file_offset, restore_text, row, take_text, truncated_len};
 use crate::base::event::log_zone::LogZone;
 use crate::base::event::time::TimeReader;
@@ -33,9 +33,6 @@ use crate::pipeline::sources::shared::Decoder;
 
 /// Maximum number of names whose rendered origin is cached. Further names are rendered again for each batch.
 const MAX_CACHED_NAMES: usize = 1024;
-
-/// The size of that cache from which it takes no origin with an envelope.
-const MAX_CACHED_ENVELOPES: usize = 16;
 
 /// Number of initial lines checked for a prefix.
 const DETECT_LINES: u64 = 100;
@@ -187,7 +184,7 @@ impl Decoder for LineDecoder {
                 flags.set(RowFlags::TRUNCATED);
                 batch.counts.truncated += 1;
             }
-            let (mut from, mut origin, mut stream) = (0, 0, OutputStream::None);
+            let (mut from, mut origin) = (0, 0);
             if seq <= self.detect_lines && layout == PrefixLayout::default() {
                 layout = state.detect_layout(&line[..length]);
             }
@@ -199,7 +196,7 @@ impl Decoder for LineDecoder {
             if layout != PrefixLayout::default() {
                 match layout.parse(&line[..length], &mut state.clock) {
                     Some(prefix) => {
-                        (from, stream) = (prefix.text_start.min(length), prefix.stream);
+                        from = prefix.text_start.min(length);
                         origin = origin_of(layout.naming, state, &mut names, batch, &prefix);
                         if prefix.time != NO_TIME {
                             state.last_time = prefix.time;
@@ -209,7 +206,8 @@ impl Decoder for LineDecoder {
                 }
             }
             let position = line_position(batch, at, seq);
-            let mut row = row(Span::in_buf(at + from, at + length), state.last_time, stream, seq, position);
+            let mut row =
+                row(Span::in_buf(at + from, at + length), state.last_time, OutputStream::None, seq, position);
             (row.origin, row.offset) = (origin, file_offset(batch, at));
             row.flags = flags;
             batch.rows.push(row);
@@ -256,8 +254,7 @@ fn push_client_rows(
 ) -> u64 {
     let mut header = state.previous_line.clone();
     let name = client_log::server_of(line, &mut header, &batch.partition.origin.origin);
-    let prefix =
-        LinePrefix { name, container: b"", time: NO_TIME, stream: OutputStream::None, text_start: 0 };
+    let prefix = LinePrefix { name, container: b"", time: NO_TIME, text_start: 0 };
     let origin = origin_of(PrefixNaming::Client(client), state, names, batch, &prefix);
     state.previous_line = header;
     let first = seq;
@@ -354,20 +351,16 @@ fn add_origin(
     }
 
     let shared = match naming {
-        PrefixNaming::Unwrapped => UnwrappedPrefix::to_origin(prefix.name, &batch.partition.origin.origin),
         PrefixNaming::Client(client) => {
             client_log::to_origin(client, prefix.name, &batch.partition.origin.origin)
         }
         _ => SharedOrigin::new(origin_from_prefix(naming, prefix)),
     };
-    // Most envelopes are long, and occur once.
-    if shared.envelope.is_empty() || cache.len() < MAX_CACHED_ENVELOPES {
-        let key: Arc<[u8]> = Arc::from(names.key.as_slice());
-        if cache.len() < MAX_CACHED_NAMES {
-            Arc::make_mut(cache).insert(key.clone(), shared.clone());
-        }
-        names.indexes.insert(key, index);
+    let key: Arc<[u8]> = Arc::from(names.key.as_slice());
+    if cache.len() < MAX_CACHED_NAMES {
+        Arc::make_mut(cache).insert(key.clone(), shared.clone());
     }
+    names.indexes.insert(key, index);
     batch.origins.push(shared);
     index
 }
@@ -375,7 +368,7 @@ fn add_origin(
 fn origin_from_prefix(naming: PrefixNaming, prefix: &LinePrefix<'_>) -> Origin {
     let name = String::from_utf8_lossy(prefix.name).into_owned();
     match naming {
-        PrefixNaming::None | PrefixNaming::Unwrapped | PrefixNaming::Client(_) => Origin::default(),
+        PrefixNaming::None | PrefixNaming::Client(_) => Origin::default(),
         PrefixNaming::Compose => Origin {
             template: template_of(&name).or(service_of_task(&name)).map(str::to_owned),
             container: Some(name.clone()),

@@ -15,9 +15,8 @@
 
 use memchr::memchr;
 
-use super::UnwrappedPrefix;
 use crate::base::event::time::{TimeReader, parse_rfc3339};
-use crate::base::event::{Level, NO_TIME, Nanos, OutputStream, template_of};
+use crate::base::event::{Level, NO_TIME, Nanos, template_of};
 use crate::base::lexer::ansi;
 use crate::mcp::desktop::DesktopClient;
 
@@ -34,8 +33,6 @@ pub enum PrefixNaming {
     Kubectl,
     /// `pod container text`
     Stern,
-    /// The prefix that mcpp gives the lines of a log service's export.
-    Unwrapped,
     /// A desktop client's log, which `client_log` reads.
     Client(DesktopClient),
 }
@@ -58,7 +55,6 @@ pub(super) struct LinePrefix<'a> {
     pub(super) container: &'a [u8],
     /// [`NO_TIME`] if absent.
     pub(super) time: Nanos,
-    pub(super) stream: OutputStream,
     /// Offset of the text.
     pub(super) text_start: usize,
 }
@@ -72,20 +68,12 @@ impl PrefixLayout {
     /// Parses the prefix of a line. Returns `None` if the line does not match this layout.
     pub(super) fn parse<'a>(&self, line: &'a [u8], clock: &mut TimeReader) -> Option<LinePrefix<'a>> {
         let mut prefix = match self.naming {
-            PrefixNaming::None | PrefixNaming::Client(_) => LinePrefix {
-                name: b"",
-                container: b"",
-                time: NO_TIME,
-                stream: OutputStream::None,
-                text_start: 0,
-            },
+            PrefixNaming::None | PrefixNaming::Client(_) => {
+                LinePrefix { name: b"", container: b"", time: NO_TIME, text_start: 0 }
+            }
             PrefixNaming::Compose => compose(line)?,
             PrefixNaming::Kubectl => kubectl(line)?,
             PrefixNaming::Stern => stern(line)?,
-            PrefixNaming::Unwrapped => {
-                let UnwrappedPrefix { time, stream, origin, len } = UnwrappedPrefix::parse(line)?;
-                LinePrefix { name: origin, container: b"", time, stream, text_start: len }
-            }
         };
         if self.timed {
             let rest = &line[prefix.text_start..];
@@ -140,9 +128,7 @@ fn is_plausible(naming: PrefixNaming, found: &[(&[u8], LinePrefix<'_>)]) -> bool
         found.windows(2).any(same)
     };
     match naming {
-        PrefixNaming::None | PrefixNaming::Kubectl | PrefixNaming::Unwrapped | PrefixNaming::Client(_) => {
-            true
-        }
+        PrefixNaming::None | PrefixNaming::Kubectl | PrefixNaming::Client(_) => true,
         PrefixNaming::Compose => {
             // The bars must be aligned, except for Swarm's, and no name may be a level (`INFO | text`).
             let column = found[0].1.text_start;
@@ -231,7 +217,7 @@ fn compose(line: &[u8]) -> Option<LinePrefix<'_>> {
         None | Some(b'\r') => {}
         Some(_) => return None,
     }
-    Some(LinePrefix { name, container: b"", time: NO_TIME, stream: OutputStream::None, text_start: at })
+    Some(LinePrefix { name, container: b"", time: NO_TIME, text_start: at })
 }
 
 fn kubectl(line: &[u8]) -> Option<LinePrefix<'_>> {
@@ -247,7 +233,7 @@ fn kubectl(line: &[u8]) -> Option<LinePrefix<'_>> {
     if line.get(at) == Some(&b' ') {
         at += 1;
     }
-    Some(LinePrefix { name, container, time: NO_TIME, stream: OutputStream::None, text_start: at })
+    Some(LinePrefix { name, container, time: NO_TIME, text_start: at })
 }
 
 fn stern(line: &[u8]) -> Option<LinePrefix<'_>> {
@@ -263,13 +249,7 @@ fn stern(line: &[u8]) -> Option<LinePrefix<'_>> {
     if container.iter().any(u8::is_ascii_uppercase) || !matches!(line.get(at), Some(b' ') | None) {
         return None;
     }
-    Some(LinePrefix {
-        name,
-        container,
-        time: NO_TIME,
-        stream: OutputStream::None,
-        text_start: (at + 1).min(line.len()),
-    })
+    Some(LinePrefix { name, container, time: NO_TIME, text_start: (at + 1).min(line.len()) })
 }
 
 /// Whether `text` looks like a Kubernetes name hash (`rand.String`: no vowels, no 0, 1, 3).

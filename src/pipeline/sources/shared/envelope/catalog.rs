@@ -1,5 +1,6 @@
 //! The catalog of the forms in which services and shippers store lines, `layouts.yaml`.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock, OnceLock};
 
@@ -7,7 +8,8 @@ use regex::Regex;
 use serde::Deserialize;
 
 use super::fields::{Fields, Value};
-use super::layout::{EnvelopeLayout, Lookup, NamesByPart, Part};
+use super::layout::{EnvelopeLayout, NamesByPart, Part};
+use super::text_header;
 use crate::base::config::{Diags, document};
 use crate::base::event::Field;
 use crate::base::event::field::aliases_of;
@@ -18,12 +20,17 @@ pub(crate) static CATALOG: LazyLock<Catalog> = LazyLock::new(|| {
     let mut catalog: Catalog =
         serde_json::from_value(root.expect("the catalog is YAML").to_json()).expect("the catalog is valid");
 
-    let usual = Lookup::Usual(Arc::new(catalog.parts.clone()));
-    for form in catalog.exports.iter_mut().chain([&mut catalog.unlisted]) {
-        form.layout.lookup = usual.clone();
+    let usual = Arc::new(catalog.parts.clone());
+    catalog.exports.iter_mut().for_each(|form| form.layout.usual = usual.clone());
+    for form in [&mut catalog.unlisted, &mut catalog.unlisted_table] {
+        form.layout.usual = usual.clone();
+        form.layout.is_inferred = true;
     }
     catalog
 });
+
+/// The first member of a row that was framed out of an export. It has the [key](Form::key) of the export's form.
+pub(crate) const FORM_MEMBER: &str = "@@form";
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -34,11 +41,28 @@ pub(crate) struct Catalog {
     pub exports: Vec<Form>,
     pub relayed: Vec<Form>,
     pub unlisted: Form,
+    pub unlisted_table: Form,
 }
 
 impl Catalog {
+    /// The form with this [key](Form::key).
+    pub fn form(&self, key: &str) -> Option<&Form> {
+        [&self.unlisted, &self.unlisted_table].into_iter().chain(&self.exports).find(|form| form.key() == key)
+    }
+
+    /// A column's name, without the capitals and blanks that a person may have given it.
+    pub fn column_name(&self, name: &str) -> String {
+        if name.contains(' ') && name.len() < 50 {
+            self.spelling(name).map_or_else(|| name.to_lowercase().replace(' ', "_"), str::to_owned)
+        } else if name.trim_start_matches('@').starts_with(char::is_uppercase) {
+            name.to_lowercase()
+        } else {
+            name.to_owned()
+        }
+    }
+
     /// The common name that has the same letters and digits, for a header that a person has rewritten.
-    pub fn spelling(&self, name: &str) -> Option<&str> {
+    fn spelling(&self, name: &str) -> Option<&str> {
         let letters = |name: &str| name.to_lowercase().replace([' ', '_', '.'], "");
         // A writer's column stays a field, under the name that the table gives it.
         let names = self.parts.iter().filter(|(part, _)| **part != Part::Writer).flat_map(|(_, names)| names);
@@ -102,14 +126,26 @@ pub(crate) struct Form {
 }
 
 impl Form {
-    /// A form that has only the usual names.
-    pub fn named(name: &str) -> Form {
-        Form { name: name.to_owned(), layout: CATALOG.unlisted.layout.clone(), ..Form::default() }
+    /// Identifies it in a framed row and in a saved state. Forms of JSON lines that have the same name have the same layout.
+    pub fn key(&self) -> Cow<'_, str> {
+        match (&self.text, self.json.as_deref()) {
+            (Some(pattern), _) => pattern.text.as_str().into(),
+            _ if self.layout.is_inferred => self.name.as_str().into(),
+            (None, Some("")) => self.name.as_str().into(),
+            (None, list) => format!("{}:{}", self.name, list.unwrap_or("table")).into(),
+        }
     }
 
-    /// Identifies it in a saved state. Forms of JSON lines that have the same name have the same layout.
-    pub fn key(&self) -> &str {
-        self.text.as_ref().map_or(&self.name, |pattern| &pattern.text)
+    /// The values of a row; `None` if it is of another form.
+    pub fn frame<'a>(&self, row: &'a str) -> Option<Fields<'a>> {
+        if !row.starts_with('{') {
+            let row = text_header::without_colours(row.to_owned());
+            return Some(text_header::fields_of(&row, self.text.as_ref()?.get())?.into_owned());
+        }
+
+        let Value::Object(mut fields) = Value::parse_leniently(row.as_bytes())? else { return None };
+        let is_framed = fields.take_member(FORM_MEMBER).is_some();
+        (is_framed || self.json.as_deref() == Some("")).then_some(fields)
     }
 
     /// Whether each line is a record, so that it can be read as it arrives.
@@ -117,21 +153,18 @@ impl Form {
         self.text.is_some() || self.json.as_deref() == Some("")
     }
 
-    /// Says what it is, and what was decided for it.
-    pub fn describe(&self) -> String {
-        let list = self
-            .json
-            .as_ref()
-            .filter(|path| !path.is_empty())
-            .map(|path| format!("the records are in `{path}`"));
-        let parts = self.layout.decisions();
-        Vec::from_iter([format!("an export of {}", self.name)].into_iter().chain(list).chain(parts))
-            .join(", ")
+    /// Says what it is, before what was `decided` for it.
+    pub fn describe(&self, decided: &str) -> String {
+        let mut parts = vec![format!("an export of {}", self.name)];
+        let list = self.json.as_ref().filter(|path| !path.is_empty());
+        parts.extend(list.map(|path| format!("the records are in `{path}`")));
+        parts.extend((!decided.is_empty()).then(|| decided.to_owned()));
+        parts.join(", ")
     }
 
     /// Whether a record or a header has this form's fields.
     pub fn fits(&self, fields: &Fields<'_>) -> bool {
-        self.has_fields(|name| self.layout.value_in(fields, name).is_some()) && self.has_mark(fields)
+        self.has_fields(|name| fields.get(name).is_some()) && self.has_mark(fields)
     }
 
     /// The part of [`Form::fits`] that needs only to know which fields a record has.

@@ -1,7 +1,7 @@
 //! The fields of an export's record: a JSON tree that borrows its keys, texts and numbers from the input.
 //!
 //! * Members are ordered by key, and the last of equal keys wins.
-//! * A field's *name* is a key in any case, or a dotted path into objects.
+//! * A field's *name* is a key, or else one in another case, or a dotted path into objects.
 //! * Numbers keep their digits.
 
 use std::borrow::Cow;
@@ -9,6 +9,7 @@ use std::fmt;
 
 use crate::base::lexer::escape::{escape_into, unescape_into};
 use crate::base::lexer::json::{self, JsonType};
+use crate::base::lexer::json_repair::repair;
 use crate::base::lexer::short_text::find_string_stop;
 
 /// Up to this many keys, a comparison of each one's length is faster than a binary search.
@@ -65,6 +66,14 @@ impl<'a> Value<'a> {
     pub fn parse(text: &'a str) -> Option<Value<'a>> {
         let (value, end) = Value::parse_start(text)?;
         text[end..].trim_ascii().is_empty().then_some(value)
+    }
+
+    /// Also accepts bytes that are not UTF-8, and what [`repair`] mends.
+    pub fn parse_leniently(text: &'a [u8]) -> Option<Value<'a>> {
+        simdutf8::basic::from_utf8(text).ok().and_then(Value::parse).or_else(|| {
+            let text = String::from_utf8_lossy(text).into_owned().into_bytes();
+            Value::parse(str::from_utf8(&repair(&text).unwrap_or(text)).ok()?).map(Value::into_owned)
+        })
     }
 
     /// Parses the value that a text starts with, and returns it with its end.
@@ -258,6 +267,9 @@ impl<'a> Fields<'a> {
 
     /// A field's value, unless it is null.
     pub fn get(&self, name: &str) -> Option<&Value<'a>> {
+        if let Some(value) = self.member(name).filter(|value| !matches!(value, Value::Null)) {
+            return Some(value);
+        }
         for (key, value) in &self.members {
             let found = match (after_key(name, key), value) {
                 (None, _) | (_, Value::Null) => None,
@@ -278,17 +290,19 @@ impl<'a> Fields<'a> {
         if !self.initials.meets(Initials::of(name)) {
             return found;
         }
+        if let Some(value) = self.take_member(name).filter(|value| !matches!(value, Value::Null)) {
+            return Some(value);
+        }
 
         self.retain(|key, value| {
             let (taken, keeps) = match (after_key(name, key), value) {
+                _ if found.is_some() => return true,
                 (Some(""), Value::Null) => (None, false),
                 (Some(""), value) => (Some(std::mem::take(value)), false),
                 (Some(rest), Value::Object(inner)) => (inner.take(rest), !inner.is_empty()),
                 _ => return true,
             };
-            if found.is_none() {
-                found = taken;
-            }
+            found = taken;
             keeps
         });
         found

@@ -5,8 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use serde::Deserialize;
 
-use super::fields::{Fields, Initials, Value};
-use crate::base::event::envelope::EnvelopeFields;
+use super::fields::Initials;
 
 /// The meaning of a field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize)]
@@ -40,23 +39,13 @@ pub(crate) enum Part {
 /// The names that each part may have, best first.
 pub(crate) type NamesByPart = BTreeMap<Part, Vec<String>>;
 
-/// How the rows of a layout are read.
-#[derive(Clone, Debug, Default)]
-pub(crate) enum Lookup {
-    /// A part is a member with exactly one of the layout's names, and the line is that member's text.
-    #[default]
-    Exact,
-    /// A service may store any shipper's record. The parts therefore also have these usual names, in any case and at any
-    /// depth, and a line that is a shipper's record is unwrapped too.
-    Usual(Arc<NamesByPart>),
-}
-
 /// Where a row has its parts.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct EnvelopeLayout {
+    /// The catalog's names, which follow the layout's own, because a service may store any shipper's record.
     #[serde(skip)]
-    pub lookup: Lookup,
+    pub usual: Arc<NamesByPart>,
     /// The objects whose members become fields, in this order.
     pub inside: Vec<String>,
     /// Values are OTLP's `AnyValue`.
@@ -67,13 +56,10 @@ pub(crate) struct EnvelopeLayout {
     pub blank_without: Vec<String>,
     /// The texts that stand for no value.
     missing: Vec<String>,
-    /// Its content has shown it. A document's other lists may then have records too, and no field is a known copy.
+    /// It is of no known service. A document's other lists may then have records too.
     #[serde(skip)]
     pub is_inferred: bool,
     parts: BTreeMap<Part, Vec<String>>,
-    /// The parts whose fields the content or the user has decided.
-    #[serde(skip)]
-    decided: BTreeMap<&'static str, String>,
     /// Its own and the catalog's names, by the number of their part.
     #[serde(skip)]
     all_names: OnceLock<Vec<PartNames>>,
@@ -87,53 +73,20 @@ struct PartNames {
 }
 
 impl EnvelopeLayout {
-    /// A layout that has only these names.
-    pub fn exact(parts: NamesByPart) -> EnvelopeLayout {
-        EnvelopeLayout { parts, ..EnvelopeLayout::default() }
-    }
-
-    /// See [`Lookup::Exact`].
-    #[inline]
-    pub fn is_exact(&self) -> bool {
-        matches!(self.lookup, Lookup::Exact)
-    }
-
-    /// The value that a row has under one of the layout's names.
-    #[inline]
-    pub fn value_in<'f, 'a>(&self, fields: &'f Fields<'a>, name: &str) -> Option<&'f Value<'a>> {
-        if self.is_exact() { fields.member(name) } else { fields.get(name) }
-    }
-
     /// The names that it has for any part, without the usual ones.
     pub fn own_names(&self) -> impl Iterator<Item = &str> {
         self.parts.values().flatten().map(String::as_str)
     }
 
-    /// The parts that [`EnvelopeLayout::prefer`] has decided, in words.
-    pub fn decisions(&self) -> impl Iterator<Item = String> {
-        self.decided.iter().map(|(part, name)| format!("the {part} is in `{name}`"))
+    /// Puts these names before the others of a part.
+    pub fn prefer(&mut self, part: Part, names: impl IntoIterator<Item = String>) {
+        self.parts.entry(part).or_default().splice(..0, names);
+        self.all_names.take();
     }
 
-    /// Puts these names before the others of their parts.
-    pub fn prefer(&mut self, fields: &EnvelopeFields) {
-        let EnvelopeFields { line, time, level, server } = fields;
-        let all = [
-            ("line", Part::Line, line),
-            ("time", Part::Time, time),
-            ("level", Part::Level, level),
-            ("server", Part::Server, server),
-        ];
-        for (word, part, name) in all {
-            let Some(name) = name else { continue };
-            self.parts.entry(part).or_default().insert(0, name.clone());
-            self.decided.insert(word, name.clone());
-            self.all_names.take();
-        }
-    }
-
-    /// Adds fields that tell writers apart.
-    pub fn add_writers(&mut self, names: Vec<String>) {
-        self.parts.entry(Part::Writer).or_default().extend(names);
+    /// Puts these names after the others of a part.
+    pub fn fall_back(&mut self, part: Part, names: impl IntoIterator<Item = String>) {
+        Arc::make_mut(&mut self.usual).entry(part).or_default().extend(names);
         self.all_names.take();
     }
 
@@ -156,13 +109,8 @@ impl EnvelopeLayout {
     }
 
     fn collect_names(&self) -> Vec<PartNames> {
-        let usual = match &self.lookup {
-            Lookup::Usual(names) => &**names,
-            Lookup::Exact => &NamesByPart::new(),
-        };
-
         let mut all: Vec<PartNames> = Vec::new();
-        for (&part, names) in self.parts.iter().chain(usual) {
+        for (&part, names) in self.parts.iter().chain(&*self.usual) {
             all.resize_with(all.len().max(part as usize + 1), PartNames::default);
             for name in names {
                 all[part as usize].initials.add(Initials::of(name));

@@ -64,6 +64,7 @@ unlisted:
   name: a document
   parts: { writer: [file] }
   incomplete: { has_more: &yes "true", hasMore: *yes, truncated: *yes, next_cursor: &text '^".+"', nextCursor: *text, next_token: *text, nextToken: *text, next_page_token: *text, nextPageToken: *text }
+unlisted_table: { name: a table, table: true, parts: { writer: [file] } }
 
 # The records in which Fluent Bit and Fluentd relay a line to `forward`. Any other is an application's own event. They have only the
 # names that stand here.
@@ -181,6 +182,9 @@ exports:
     evidence: '(?m)^[^ ]+ \{"'
   - name: docker service logs
     text: '^(?<time>[0-9-]{10}T[0-9:.]+Z) (?<container>[0-9A-Za-z_.-]+@[^ ]+) +\| ?(?<line>.*)'
+  # The same, after a decoder has taken the time.
+  - name: docker service logs
+    text: '^(?<container>[0-9A-Za-z_.-]+@[^ ]+) +\| ?(?<line>.*)'
   - name: logcli
     text: '^(?<time>[0-9-]{10}T[^ ]+) \{(?<labels>(?:[0-9A-Za-z_]+="(?:[^"\\]|\\.)*"(?:, )?)*)\}(?: +|$)(?<line>.*)'
     title: '^(?:[0-9/]{10} [0-9:]{8} )?(?:https?://|Common labels: )'

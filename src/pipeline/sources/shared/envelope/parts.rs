@@ -4,7 +4,8 @@ use std::borrow::Cow;
 
 use super::fields::{Fields, Value};
 use super::layout::{EnvelopeLayout, Part};
-use crate::base::event::ErrorClass;
+use crate::base::event::{ErrorClass, OutputStream};
+use crate::pipeline::grammar::key_aliases::{KeyRole, role};
 
 /// A record's fields, with the layout that names their parts.
 pub(crate) struct Parts<'a, 'l> {
@@ -16,9 +17,7 @@ impl<'a, 'l> Parts<'a, 'l> {
     /// Removes the service's structure from a record.
     #[inline]
     pub fn open(mut fields: Fields<'a>, layout: &'l EnvelopeLayout) -> Parts<'a, 'l> {
-        if !layout.is_exact() {
-            flatten(&mut fields, layout);
-        }
+        flatten(&mut fields, layout);
         Parts { fields, layout }
     }
 
@@ -26,7 +25,7 @@ impl<'a, 'l> Parts<'a, 'l> {
     #[inline]
     pub fn candidates(&self, part: Part) -> impl Iterator<Item = (&'l str, &Value<'a>)> {
         let names = self.layout.names_among(part, self.fields.initials());
-        names.filter_map(|name| Some((name, self.layout.value_in(&self.fields, name)?)))
+        names.filter_map(|name| Some((name, self.fields.get(name)?)))
     }
 
     /// The first of a part's names whose value `read` accepts.
@@ -44,11 +43,26 @@ impl<'a, 'l> Parts<'a, 'l> {
     #[inline]
     pub fn take<T>(&mut self, part: Part, read: impl FnMut(&Value<'a>) -> Option<T>) -> Option<T> {
         let (name, value) = self.find(part, read)?;
-        // The fields of an exact layout are only a selection from the row, which nothing reads afterwards.
-        if !self.layout.is_exact() {
+        if self.fields.take_member(name).is_none() {
             self.fields.retain(|key, _| !key.eq_ignore_ascii_case(name));
         }
         Some(value)
+    }
+
+    /// Takes the best of the members whose keys `parse` knows from applications' records. `rank` says which count.
+    pub fn take_alias<T>(
+        &mut self,
+        rank: fn(KeyRole) -> Option<u8>,
+        mut read: impl FnMut(&str, &Value<'a>) -> Option<T>,
+    ) -> Option<T> {
+        let ranked = self
+            .fields
+            .iter()
+            .filter_map(|(key, value)| Some((rank(role(key.as_bytes())?)?, key, read(key, value)?)));
+        let (_, key, found) = ranked.min_by_key(|(rank, ..)| *rank)?;
+        let key = key.to_owned();
+        self.fields.take_member(&key);
+        Some(found)
     }
 }
 
@@ -96,22 +110,26 @@ pub(crate) fn lift(fields: &mut Fields<'_>, name: &str) {
         }
     }
 
-    // The service's level, time and line outrank a parsed line's fields of the same name.
-    for key in ["status", "message", "line", "body"] {
-        // A search may have returned the field as a list too.
-        let is_placeholder =
-            |outer: &Value<'_>| matches!(outer, Value::Array(_)) || key == "message" && outer.is_empty();
-        let outer = fields.member(key).filter(|outer| !is_placeholder(outer));
-        if let Some(outer) = outer
-            && let Some(own) = inner.take_member(key).filter(|own| own != outer)
-        {
-            inner.insert(format!("log_{key}"), own);
-        }
-    }
+    // The service's own fields outrank a parsed line's of the same name.
     if fields.member("timestamp").is_some() {
         inner.take_member("timestamp");
     }
+    let mut renamed = Vec::new();
+    inner.retain(|key, own| {
+        // A search may have returned the field as a list too.
+        let outer = fields.member(key).filter(|outer| !matches!(outer, Value::Array(_)) && !outer.is_empty());
+        if outer.is_some_and(|outer| !is_same_value(outer, own)) {
+            renamed.push((format!("log_{key}"), std::mem::take(own)));
+        }
+        outer.is_none()
+    });
+    inner.merge(renamed.into_iter().collect());
     fields.merge(inner);
+}
+
+/// A table has a number as its text.
+pub(super) fn is_same_value(a: &Value<'_>, b: &Value<'_>) -> bool {
+    a == b || to_text(a).is_some_and(|text| Some(text) == to_text(b))
 }
 
 /// Converts OTLP's typed values and lists of pairs to ordinary JSON.
@@ -168,6 +186,14 @@ pub(crate) fn to_number(value: &Value<'_>) -> Option<f64> {
     let is_grouped =
         !text.starts_with('0') && text.split('.').next()?.split(',').skip(1).all(|group| group.len() == 3);
     text.replace(',', if is_grouped { "" } else { "." }).parse().ok()
+}
+
+pub(crate) fn to_stream(value: &Value<'_>) -> Option<OutputStream> {
+    match value.as_str()?.trim() {
+        "stdout" => Some(OutputStream::Stdout),
+        "stderr" => Some(OutputStream::Stderr),
+        _ => None,
+    }
 }
 
 pub(crate) fn to_true(value: &Value<'_>) -> Option<bool> {

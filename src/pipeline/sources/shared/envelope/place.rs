@@ -6,11 +6,13 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use super::fields::{Fields, Value};
+use super::fields::Value;
 use crate::base::event::escape::unescape_into;
 use crate::base::event::json::{self, JsonMember, JsonType};
-use crate::base::lexer::short_text::lossy_str;
 use crate::pipeline::grammar::formats::{FieldValue, ParsedLine, logfmt};
+
+/// The separators that may end a prefix.
+pub(super) const SEPARATORS: [u8; 7] = *b" \t|;,:]";
 
 /// The depth up to which members are searched.
 const MAX_DEPTH: usize = 6;
@@ -57,7 +59,7 @@ impl FoundLine {
         text
     }
 
-    fn to_value<'a>(&self, record: &'a str) -> Value<'a> {
+    pub(super) fn to_value<'a>(&self, record: &'a str) -> Value<'a> {
         let stored = record.get(self.range.clone()).unwrap_or_default();
         if !self.is_escaped || memchr::memchr(b'\\', stored.as_bytes()).is_none() {
             return Value::text(stored);
@@ -97,11 +99,6 @@ impl fmt::Display for LinePlace {
     }
 }
 
-/// Whether a record is JSON or logfmt.
-pub(crate) fn is_structured(record: &[u8]) -> bool {
-    json::is_object(record) || logfmt::parse_line(record, true, &mut ParsedLine::default())
-}
-
 fn start_of_rest(record: &[u8], separator: u8, count: usize, padding: Padding) -> Option<usize> {
     let after_spaces = |at: usize| at + record[at..].iter().take_while(|byte| **byte == b' ').count();
     let mut at = 0;
@@ -124,70 +121,6 @@ fn start_of_rest(record: &[u8], separator: u8, count: usize, padding: Padding) -
 /// The text before a line, without digits and final blanks.
 pub(crate) fn prefix_shape(record: &[u8], line: &FoundLine) -> impl Iterator<Item = u8> {
     record[..line.range.start].trim_ascii_end().iter().copied().filter(|byte| !byte.is_ascii_digit())
-}
-
-/// The texts that a JSON or logfmt record has under these names. An object or a number is its own text.
-pub(crate) fn select<'a>(record: &'a str, names: &'a [impl AsRef<str>]) -> Fields<'a> {
-    if names.is_empty() {
-        return Fields::default();
-    }
-
-    let mut selected = Fields::for_record();
-    if !record.starts_with('{') {
-        for (key, found) in pairs(record.as_bytes()).into_iter().rev() {
-            if let Some(name) = names.iter().find(|name| name.as_ref() == key) {
-                selected.insert(name.as_ref(), found.to_value(record));
-            }
-        }
-        return selected;
-    }
-
-    // Two records on one line are left to `parse`.
-    let end = select_members(record, 0, b"", names, &mut selected);
-    if end.is_some_and(|end| record[end..].trim_ascii().is_empty()) { selected } else { Fields::default() }
-}
-
-/// Searches the object at `start`, whose path with a final dot is `parent`, and returns its length. A key may have dots itself, and then
-/// outranks the same path through objects.
-fn select_members<'a>(
-    record: &'a str,
-    start: usize,
-    parent: &[u8],
-    names: &'a [impl AsRef<str>],
-    selected: &mut Fields<'a>,
-) -> Option<usize> {
-    json::members(&record.as_bytes()[start..], |member| {
-        let member = shifted(member, start);
-        let key = &record.as_bytes()[member.key.0..member.key.1];
-        let end = parent.len() + key.len();
-
-        let mut below = None;
-        for name in names.iter().map(AsRef::as_ref) {
-            let path = name.as_bytes();
-            let ends_here = path.len() == end || path.get(end) == Some(&b'.');
-            if !ends_here || path[parent.len()..end] != *key || !path.starts_with(parent) {
-                continue;
-            }
-            if path.len() > end {
-                below = Some(&path[..=end]);
-            } else if let Some(found) = to_found(member)
-                && (parent.is_empty() || selected.member(name).is_none())
-            {
-                selected.insert(name, found.to_value(record));
-            }
-        }
-
-        if let Some(path) = below
-            && member.kind == JsonType::Object
-        {
-            select_members(record, member.value.0, path, names, selected);
-        }
-    })
-}
-
-/// The text of one field.
-pub(crate) fn text_of(record: &[u8], name: &str) -> Option<String> {
-    Some(select(&lossy_str(record), &[name]).member(name)?.as_str()?.to_owned())
 }
 
 /// All fields of a record, also the nested ones, with their dotted names.
@@ -227,11 +160,6 @@ fn to_found(member: JsonMember) -> Option<FoundLine> {
     }
 }
 
-/// The names and the stored values of a logfmt line.
-pub(crate) fn pairs_of(record: &[u8]) -> impl Iterator<Item = (Vec<u8>, &[u8])> {
-    pairs(record).into_iter().map(|(name, found)| (name.into_bytes(), &record[found.range]))
-}
-
 /// The values of a logfmt line. Its message is called `msg`.
 fn pairs(record: &[u8]) -> Vec<(String, FoundLine)> {
     let mut parsed = ParsedLine::default();
@@ -264,7 +192,7 @@ mod tests {
         fn every_place_is_within_its_record(record in r#"([{}":, =|a.\\n]|"a":){0,16}"#, count in 1..4usize) {
             let rests = b" |".map(|separator| LinePlace::Rest { separator, count, padding: Padding::One });
             for (name, _) in fields(record.as_bytes()) {
-            assert!(text_of(record.as_bytes(), &name).is_some(), "{name}");
+            assert!(super::super::text_fields::text_of(record.as_bytes(), &name).is_some(), "{name}");
         }
         for found in rests.iter().filter_map(|place| place.find_rest(record.as_bytes())) {
             assert!(record.as_bytes().get(found.range).is_some());

@@ -1,5 +1,6 @@
-//! Decides from a sample of records whether they are envelopes, and where they have their parts.
+//! Decides whether the rows of a log are envelopes, and where they have their parts.
 //!
+//! * The user's names come first, then those of a known service, then the values in a sample.
 //! * A field or the rest of a line is the log line if enough of its values parse as one. Names play no part.
 //! * A field is the time if nearly all its values are times, the level if nearly all are levels, and the message if they are
 //!   running text. Names only break ties.
@@ -7,33 +8,41 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::OnceLock;
 
-use super::catalog::{CATALOG, Form};
-use super::fields::Fields;
+use super::catalog::{CATALOG, FORM_MEMBER, Form};
+use super::fields::{Fields, Value};
 use super::layout::Part;
-use super::place::{FoundLine, LinePlace, Padding, fields, prefix_shape};
+use super::parts::Parts;
+use super::place::{FoundLine, LinePlace, Padding, SEPARATORS, fields, prefix_shape};
 use super::sampled_form::SampledForm;
 use super::service_prefix::names_servers;
 use super::signs::{Signs, level_of_document};
-use super::text_header;
+use super::text_header::{self, MAX_LEADING_LINES};
+use super::unwrapper::Unwrapper;
 use crate::base::event::envelope::EnvelopeFields;
 use crate::base::event::{Level, Nanos, SECOND, json};
-use crate::base::lexer::export_line::is_whole_export_line;
+use crate::base::lexer::ansi;
+use crate::base::lexer::export_line::{is_whole_export_line, starts_like_export};
+use crate::base::lexer::short_text::lossy_str;
 use crate::base::lexer::timestamp::{self, LineTime};
+use crate::base::masking::secret_names::{NameKind, kind_of};
 use crate::base::sorting::{IntoMap as _, SharedSort as _};
+use crate::pipeline::grammar::formats;
 use crate::pipeline::grammar::key_aliases::{KeyRole, role};
 use crate::pipeline::grammar::line_shape::{is_frame, is_goroutine};
 
-/// The separators that may end a prefix, and the most parts that one may have.
-const SEPARATORS: [u8; 7] = *b" \t|;,:]";
+/// The most parts that a prefix may have.
 const MAX_PREFIX_PARTS: usize = 10;
 
-/// The records in which prefixes are tried, which costs a parse for each candidate.
+/// The records in which prefixes are tried, which costs a parse for each candidate, and those that rule out most.
 const PREFIX_SAMPLE: usize = 100;
+const PREFIX_PROBES: usize = 20;
 
 /// Fewer lines may start alike by chance.
 const MIN_CONSTANT_SAMPLE: usize = 5;
+
+/// Fewer lines may start with another level than their row's by chance, as `DEBUG mode is forbidden` does.
+const MIN_CONTRADICTIONS: usize = 3;
 
 /// The times that a number in an unknown field may stand for: 2001 to 2100.
 const PLAUSIBLE_TIMES: std::ops::Range<Nanos> = 1_000_000_000 * SECOND..4_100_000_000 * SECOND;
@@ -61,6 +70,14 @@ struct SampledRecord<'a> {
     own: Signs,
 }
 
+impl SampledRecord<'_> {
+    fn starts_with_level(&self) -> bool {
+        let mut plain = Vec::new();
+        ansi::strip_into(self.text, &mut plain);
+        formats::starts_with_level(plain.trim_ascii_start())
+    }
+}
+
 /// The evidence for one place.
 #[derive(Debug, Default)]
 struct Evidence {
@@ -68,6 +85,10 @@ struct Evidence {
     found: usize,
     lines: usize,
     continuations: usize,
+    /// The lines with a level or a time.
+    headers: usize,
+    /// Those with a time.
+    timed: usize,
     /// The lines with a level or a call that their record does not show.
     gains: usize,
     score: usize,
@@ -91,6 +112,8 @@ impl Evidence {
             evidence.found += 1;
             evidence.lines += usize::from(is_line);
             evidence.continuations += usize::from(signs.is_continuation && !is_line);
+            evidence.headers += usize::from(signs.level.is_some() || signs.has_time);
+            evidence.timed += usize::from(signs.has_time);
             evidence.gains += usize::from(is_new);
             evidence.score += signs.score();
             evidence.level_gains += usize::from(signs.level.is_some() && signs.level != record.own.level);
@@ -99,146 +122,175 @@ impl Evidence {
         evidence
     }
 
-    /// The levels of envelopes that a tenth of their lines contradict. If only the envelopes' vary, they are the real ones.
-    fn stream_levels(&self) -> BTreeSet<Level> {
-        let (mut outer, inner): (BTreeSet<_>, BTreeSet<_>) = self.levels.iter().copied().unzip();
-        if inner.len() == 1 && outer.len() > 1 {
-            return BTreeSet::new();
-        }
-
-        outer.retain(|level| {
-            let pairs = self.levels.iter().filter(|(outer, _)| outer == level);
-            10 * pairs.clone().filter(|(outer, inner)| outer != inner).count() >= pairs.count()
-        });
-        outer
-    }
-
     /// Whether more than one in `share` of the `records` has a log line here. Continuations do not count.
     fn exceeds(&self, share: usize, records: usize) -> bool {
         share * self.lines > records - self.continuations
     }
 }
 
+/// The levels of envelopes that a tenth of their lines contradict, and at least `least`. Each pair has the envelope's and the line's.
+/// If only the envelopes' vary, they are the real ones. No service calls a stream fatal.
+fn stream_levels(pairs: &[(Level, Level)], least: usize) -> BTreeSet<Level> {
+    let (mut outer, inner): (BTreeSet<_>, BTreeSet<_>) = pairs.iter().copied().unzip();
+    if inner.len() == 1 && outer.len() > 1 {
+        return BTreeSet::new();
+    }
+
+    outer.retain(|level| {
+        let own = pairs.iter().filter(|(outer, _)| outer == level);
+        let others = own.clone().filter(|(outer, inner)| outer != inner).count();
+        *level != Level::Fatal && others >= least && 10 * others >= own.count()
+    });
+    outer
+}
+
 impl SampledForm {
     /// Returns `None` for an ordinary log.
     pub fn infer(sample: &[&[u8]], named: &EnvelopeFields) -> Option<SampledForm> {
-        let mut form = SampledForm::infer_outermost(sample, named)?;
-        form.add_inner(sample, MAX_ENVELOPES - 1);
-        Some(form)
+        SampledForm::infer_nested(sample, named, MAX_ENVELOPES)
     }
 
-    /// Looks for up to `depth` further envelopes in the lines.
-    fn add_inner(&mut self, sample: &[&[u8]], depth: usize) {
-        if depth == 0 || self.lines == [LinePlace::Whole] {
-            return;
+    /// Looks for up to `depth` envelopes within each other.
+    fn infer_nested(sample: &[&[u8]], named: &EnvelopeFields, depth: usize) -> Option<SampledForm> {
+        let mut form = SampledForm::infer_outermost(sample, named)?;
+        if form.is_own_line() {
+            return Some(form);
         }
-        let lines =
-            Vec::from_iter(sample.iter().filter_map(|record| {
-                Some(self.line_of(&String::from_utf8_lossy(record))?.as_bytes().to_vec())
-            }));
-        let lines = Vec::from_iter(lines.iter().map(Vec::as_slice));
-        let Some(mut inner) = SampledForm::infer_outermost(&lines, &EnvelopeFields::default()) else {
-            return;
-        };
 
-        inner.add_inner(&lines, depth - 1);
-        self.description += &format!("; within that line, {}", inner.description);
-        self.inner = Some(Box::new(inner));
+        let mut unwrapper = Unwrapper::default();
+        let mut lines = Vec::new();
+        let mut levels = Vec::new();
+        let mut counted = BTreeSet::new();
+        for row in sample.iter().map(|row| lossy_str(row)) {
+            let Some(opened) = form.open(&row, &mut unwrapper) else { continue };
+            if opened.parts.has_counts() {
+                counted.insert(opened.found.origin.deployment.as_deref().unwrap_or_default().to_owned());
+            }
+            levels.extend(opened.found.level.zip(Signs::of(opened.line().as_bytes()).level));
+            lines.push(opened.line().to_owned());
+        }
+
+        // A sink has stored only the messages.
+        let lines = Vec::from_iter(lines.iter().map(String::as_bytes));
+        if depth > 1
+            && counted.is_empty()
+            && let Some(inner) = SampledForm::infer_nested(&lines, &EnvelopeFields::default(), depth - 1)
+        {
+            form.description += &format!("; within that line, {}", inner.describe());
+            form.inner = Some(Box::new(inner));
+        }
+        Some(SampledForm { counted, stream_levels: stream_levels(&levels, MIN_CONTRADICTIONS), ..form })
     }
 
     fn infer_outermost(sample: &[&[u8]], named: &EnvelopeFields) -> Option<SampledForm> {
-        let records = to_records(sample);
-        let is_automatic = *named == EnvelopeFields::default();
-        if records.is_empty()
-            || is_automatic
-                && 4 * records.iter().filter(|record| is_understood(record)).count() > records.len()
-        {
+        let listed = find_listed(sample);
+        let opened = listed.map(|form| open_all(sample, form)).unwrap_or_default();
+        let texts = Vec::from_iter(opened.iter().map(|fields| Value::Object(fields.clone()).to_string()));
+        let texts = Vec::from_iter(texts.iter().map(String::as_bytes));
+        let records = to_records(if listed.is_some() { &texts } else { sample });
+        let is_automatic = *named == EnvelopeFields::default() && listed.is_none();
+        let understood = records.iter().filter(|record| is_automatic && is_understood(record)).count();
+        let is_extracted = is_automatic && records.iter().any(is_exported_call);
+        if records.is_empty() || is_extracted || 4 * understood > records.len() {
             return None;
         }
 
-        let listed = find_listed(&records);
-        let (mut lines, evidence) = match &named.line {
-            Some(name) => (vec![LinePlace::Field(name.clone())], evidence_of_field(&records, name)),
-            None if listed.is_some_and(|form| form.text.is_some()) => {
-                (vec![LinePlace::AfterHeader], Evidence::default())
-            }
-            None if names_servers(sample, |line| Signs::of(line).has_time) => {
-                (vec![LinePlace::AfterService], Evidence::default())
-            }
+        let form = listed.unwrap_or(&CATALOG.unlisted);
+        let is_in_catalog = |part| {
+            let has = |fields: &Fields<'_>| form.layout.names(part).any(|name| fields.get(name).is_some());
+            !form.layout.is_inferred && opened.iter().any(has)
+        };
+        // A column may be named as its header shows it.
+        let spell = |name: &Option<String>| {
+            Some(if form.table { CATALOG.column_name(name.as_ref()?) } else { name.clone()? })
+        };
+
+        let mut is_guessed = false;
+        let mut lines = match spell(&named.line) {
+            Some(name) => vec![LinePlace::Field(name)],
+            None if is_in_catalog(Part::Line) => Vec::new(),
+            None if names_servers(sample, |line| Signs::of(line).has_time) => vec![LinePlace::AfterService],
             None => find_line_fields(&records)
-                .or_else(|| find_text_field(&records))
-                .or_else(|| find_field_with_frames(&records))
-                .or_else(|| find_listed_line(&records, listed?))
-                .or_else(|| find_prefix(&records))
-                .or_else(|| Some((vec![LinePlace::Field(find_message(&records)?)], Evidence::default())))
+                .or_else(|| {
+                    Some(vec![find_text_field(&records).or_else(|| find_field_with_frames(&records))?])
+                })
+                .or_else(|| Some(vec![find_prefix(&records)?]))
+                .or_else(|| {
+                    let name =
+                        find_message(&records).or_else(|| listed.and(find_message_alias(&records, form)))?;
+                    is_guessed = true;
+                    Some(vec![LinePlace::Field(name)])
+                })
                 .unwrap_or_default(),
         };
-        let is_log = !lines.is_empty() || is_most(&records, |record| has_role(record, is_message_or_level));
-        // One or two records cannot show that a time changes as that of a log does.
-        let is_evident = |name: &String| is_log || records.len() > 2 || has_word(name, &TIME_WORDS);
-        let time = named.time.clone().or_else(|| find_time(&records).filter(is_evident));
-        let level = named.level.clone().or_else(|| find_level(&records).filter(|_| is_log || time.is_some()));
-        let has =
-            |name: &str| !lines.is_empty() && is_most(&records, |record| record.fields.contains_key(name));
-        let [server, container, stream] = [Part::Server, Part::Container, Part::Stream]
-            .map(|part| find_path(listed.unwrap_or(&CATALOG.unlisted), part, has));
-        let server = named.server.clone().or(server);
-        let stream = if lines.is_empty() { stream } else { stream.or_else(|| find_stream(&records)) };
+        let is_envelope = !lines.is_empty() || listed.is_some();
+        let is_log = is_envelope || is_most(&records, |record| has_role(record, is_message_or_level));
 
-        let description = describe(&lines, [("time", &time), ("level", &level), ("server", &server)])?;
-        if lines.is_empty() {
+        let mut time = spell(&named.time);
+        if time.is_none() && !is_in_catalog(Part::Time) {
+            // One or two records cannot show that a time changes as that of a log does.
+            time =
+                find_time(&records).filter(|name| is_log || records.len() > 2 || has_word(name, &TIME_WORDS));
+        }
+        let mut level = spell(&named.level);
+        if level.is_none() && !is_in_catalog(Part::Level) && (is_log || time.is_some()) {
+            level = find_level(&records, &line_names(&lines, listed));
+        }
+        let mut server = spell(&named.server);
+        if server.is_none() && is_envelope && form.layout.is_inferred {
+            let has = |name: &&str| is_most(&records, |record| record.fields.contains_key(*name));
+            server = CATALOG.server_names().find(has).map(str::to_owned);
+        }
+
+        let description = describe(&lines, [("time", &time), ("level", &level), ("server", &server)]);
+        if !is_envelope {
             lines.push(LinePlace::Whole);
         }
         let to_prefix = |record: &SampledRecord<'_>| {
-            let line = lines[0].find_rest(record.text).filter(|line| !line.is_blank(record.text))?;
+            let line = lines.first()?.find_rest(record.text).filter(|line| !line.is_blank(record.text))?;
             Some(prefix_shape(record.text, &line).collect())
         };
-        let has_prefix = matches!(lines[0], LinePlace::Rest { .. });
-        let prefixes = records.iter().filter(|_| has_prefix).filter_map(to_prefix).collect();
-        Some(SampledForm {
-            writer: find_writer_fields(&records, &lines, listed),
-            inner: None,
-            lines,
+        (is_envelope || !description.is_empty()).then(|| SampledForm {
             named: named.clone(),
             time,
             level,
             server,
-            container,
-            stream,
-            listed: listed.map(|form| form.key().to_owned()),
-            resolved: OnceLock::new(),
-            stream_levels: evidence.stream_levels(),
-            prefixes,
+            stream: find_stream(&records),
+            listed: listed.map(|form| form.key().into_owned()),
+            is_guessed,
+            prefixes: records.iter().filter_map(to_prefix).collect(),
+            writer: find_writer_fields(&records, &line_names(&lines, listed)),
+            lines: lines.clone(),
             description,
+            ..SampledForm::default()
         })
     }
 }
 
-/// The fields that have the line, the time and the level in a sample of JSON records, even if their names are usual.
-pub fn find_fields(sample: &[&[u8]]) -> EnvelopeFields {
-    let records = to_records(sample);
-    let line =
-        find_line_fields(&records).or_else(|| find_text_field(&records)).and_then(|(places, _)| match places
-            .into_iter()
-            .next()?
-        {
-            LinePlace::Field(name) => Some(name),
-            LinePlace::Rest { .. } | LinePlace::AfterService | LinePlace::AfterHeader | LinePlace::Whole => {
-                None
-            }
-        });
-    let level = names(&records).into_iter().find(|name| has_levels(&records, name));
-    EnvelopeFields {
-        line: line.or_else(|| find_message(&records)),
-        time: best_time(&records),
-        level,
-        server: None,
-    }
+/// The rows of a form, without its service's structure.
+fn open_all(sample: &[&[u8]], form: &Form) -> Vec<Fields<'static>> {
+    let open =
+        |row: &&[u8]| Some(Parts::open(form.frame(&lossy_str(row))?, &form.layout).fields.into_owned());
+    sample.iter().filter_map(open).collect()
 }
 
-/// The fields beside `line` that tell the writers of a sample of JSON records apart.
-pub fn find_writers(sample: &[&[u8]], line: &str) -> Vec<String> {
-    find_writer_fields(&to_records(sample), &[LinePlace::Field(line.to_owned())], None)
+/// The fields that may have the line.
+fn line_names<'a>(lines: &'a [LinePlace], listed: Option<&'a Form>) -> Vec<&'a str> {
+    let mut names = Vec::from_iter(listed.into_iter().flat_map(|form| form.layout.names(Part::Line)));
+    for place in lines {
+        if let LinePlace::Field(name) = place {
+            names.push(name);
+        }
+    }
+    names
+}
+
+/// Whether a field is neither one of these, nor inside one. The `log` of the Elastic Common Schema is metadata.
+fn is_beside(name: &str, lines: &[&str]) -> bool {
+    let has_line = |line: &&str| {
+        name.strip_prefix(line).is_some_and(|rest| rest.is_empty() || rest.starts_with('.') && *line != "log")
+    };
+    !lines.iter().any(has_line)
 }
 
 /// The fields of which any may be the message of a sample of JSON records, if nothing decides between them.
@@ -267,6 +319,10 @@ fn to_records<'a>(sample: &[&'a [u8]]) -> Vec<SampledRecord<'a>> {
             own.level = level_of_document(text);
         }
         let mut all = fields(text);
+        // As a message, a secret would lose the name by which `redact` knows it.
+        all.retain(|(name, _)| {
+            !name.split('.').any(|key| kind_of(key.as_bytes()).is_some_and(NameKind::is_strong))
+        });
         if all.len() > MAX_SAMPLED_FIELDS {
             all.shared_sort_by_key(|(name, found)| {
                 (role(name.as_bytes()).is_none(), name.matches('.').count(), !found.is_escaped)
@@ -286,14 +342,18 @@ fn is_understood(record: &SampledRecord<'_>) -> bool {
         || ["record.level.name", "jsonrpc"].iter().any(|name| record.fields.contains_key(*name))
 }
 
-fn describe(lines: &[LinePlace], fields: [(&str, &Option<String>); 3]) -> Option<String> {
+/// Whether mcpp has exported a record with its call. The other messages of that log were searched for calls too.
+fn is_exported_call(record: &SampledRecord<'_>) -> bool {
+    starts_like_export(record.text) && memchr::memmem::find(record.text, br#","tool_call":true"#).is_some()
+}
+
+fn describe(lines: &[LinePlace], fields: [(&str, &Option<String>); 3]) -> String {
     let line = (!lines.is_empty()).then(|| {
         format!("the line is {}", Vec::from_iter(lines.iter().map(LinePlace::to_string)).join(" or "))
     });
     let others =
         fields.into_iter().filter_map(|(part, name)| Some(format!("the {part} is in `{}`", name.as_ref()?)));
-    let parts = Vec::from_iter(line.into_iter().chain(others));
-    (!parts.is_empty()).then(|| parts.join(", "))
+    Vec::from_iter(line.into_iter().chain(others)).join(", ")
 }
 
 /// Whether at least nine in ten records pass a test.
@@ -331,7 +391,7 @@ fn evidence_of_field(records: &[SampledRecord<'_>], name: &str) -> Evidence {
 }
 
 /// The field with the log lines, and any others that records have in its place, as for text and for JSON.
-fn find_line_fields(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Evidence)> {
+fn find_line_fields(records: &[SampledRecord<'_>]) -> Option<Vec<LinePlace>> {
     let has_message = is_most(records, |record| has_role(record, |role| matches!(role, KeyRole::Message(_))));
     let is_object = |name: &str| {
         let mut values = records.iter().filter_map(|record| Some((record.text, record.fields.get(name)?)));
@@ -352,7 +412,9 @@ fn find_line_fields(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Ev
     let mut candidates = Vec::new();
     for name in names(records).into_iter().filter(|name| !is_subject(name)) {
         let evidence = evidence_of_field(records, &name);
-        if evidence.lines > 0 {
+        // Any field may quote a call, and a client may even have chosen its text.
+        let is_usual = matches!(role(name.as_bytes()), Some(KeyRole::Message(_) | KeyRole::Log));
+        if evidence.headers > 0 || evidence.lines > 0 && (is_usual || evidence.lines >= MIN_CONSTANT_SAMPLE) {
             // An object may be a further envelope around a text.
             let rank = if is_object(&name) { evidence.score } else { 4 * evidence.score };
             candidates.push((rank, name, evidence));
@@ -385,72 +447,31 @@ fn find_line_fields(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Ev
     let own_levels = BTreeSet::from_iter(records.iter().filter_map(|record| record.own.level));
     let share = match own_levels.len() {
         0 => 4,
-        1 | 2 if !evidence.stream_levels().is_empty() => 3,
+        1 | 2 if !stream_levels(&evidence.levels, 1).is_empty() => 3,
         _ => 2,
     };
-    evidence
-        .exceeds(share, records.len())
-        .then(|| (chosen.into_iter().map(LinePlace::Field).collect(), evidence))
+    evidence.exceeds(share, records.len()).then(|| chosen.into_iter().map(LinePlace::Field).collect())
 }
 
-/// The catalog's form that the records have, if that has a record on each line.
-fn find_listed(records: &[SampledRecord<'_>]) -> Option<&'static Form> {
+/// The catalog's form that a framed row names, or that the rows have, if that has a record on each line.
+fn find_listed(sample: &[&[u8]]) -> Option<&'static Form> {
+    let lines = Vec::from_iter(sample.iter().map(|row| lossy_str(row)));
     let mut forms = CATALOG.exports.iter().filter(|form| form.has_record_per_line());
-    if let Some(fields) = Fields::parse(&String::from_utf8_lossy(records[0].text)) {
+    let mark = format!("{{\"{FORM_MEMBER}\":");
+    if let Some(framed) = lines.iter().find(|line| line.starts_with(&mark)) {
+        return CATALOG.form(Value::parse_start(&framed[mark.len()..])?.0.as_str()?);
+    }
+    if let Some(fields) = lines.iter().take(MAX_LEADING_LINES + 1).find_map(|line| Fields::parse(line)) {
         return forms.find(|form| form.text.is_none() && form.fits(&fields));
     }
 
-    let lines = Vec::from_iter(records.iter().map(|record| String::from_utf8_lossy(record.text)));
     let head = lines.join("\n");
-    forms.find(|form| {
-        // `fits` overlooks colours, but a header that has them cannot be cut off.
-        form.text.as_ref().is_some_and(|pattern| {
-            text_header::fits(&head, pattern.get(), form)
-                && lines.iter().any(|line| pattern.get().is_match(line))
-        })
-    })
+    forms.find(|form| form.text.as_ref().is_some_and(|pattern| text_header::fits(&head, pattern.get(), form)))
 }
 
-/// The first path at which a form may have a part, and that passes a test.
-fn find_path(form: &Form, part: Part, has: impl Fn(&str) -> bool) -> Option<String> {
-    form.layout.names(part).find_map(|name| {
-        let inside = form.layout.inside.iter().map(|object| format!("{object}.{name}"));
-        std::iter::once(name.to_owned()).chain(inside).find(|path| has(path))
-    })
-}
-
-/// The field in which the catalog expects the line, for lines that show no sign of a log. If records have different ones, as for
-/// text and for JSON, all of them.
-fn find_listed_line(records: &[SampledRecord<'_>], listed: &Form) -> Option<(Vec<LinePlace>, Evidence)> {
-    let is_text =
-        |name: &str| is_most(records, |record| record.fields.get(name).is_some_and(|found| found.is_escaped));
-    if let Some(name) = find_path(listed, Part::Line, is_text) {
-        let evidence = evidence_of_field(records, &name);
-        return Some((vec![LinePlace::Field(name)], evidence));
-    }
-
-    // The `log` of the Elastic Common Schema is metadata.
-    let is_used =
-        |name: &&str| *name != "log" && records.iter().any(|record| record.fields.contains_key(*name));
-    let names = Vec::from_iter(listed.layout.names(Part::Line).filter(is_used));
-    let evidence = Evidence::collect(records, |record| names.iter().find_map(|name| value_of(record, name)));
-
-    let places = names.iter().map(|name| LinePlace::Field((*name).to_owned())).collect();
-    let tenths_needed = if listed.layout.blank_without.is_empty() { 9 } else { 5 };
-    (10 * evidence.found >= tenths_needed * records.len()).then_some((places, evidence))
-}
-
-/// The fields beside the line that tell writers apart: those with a usual name, however few writers the sample has, and any other
-/// text that every record has, if it names a log file or has several values, but few. A `listed` form finds the usual names itself.
-fn find_writer_fields(
-    records: &[SampledRecord<'_>],
-    lines: &[LinePlace],
-    listed: Option<&Form>,
-) -> Vec<String> {
-    let is_beside = |name: &String| {
-        let is_other = |line: &String| name != line && !name.starts_with(&format!("{line}."));
-        lines.iter().all(|place| matches!(place, LinePlace::Field(line) if is_other(line)))
-    };
+/// The fields beside the line that tell writers apart, besides those with a usual name: any text that every record has, if it names
+/// a log file or has several values, but few.
+fn find_writer_fields(records: &[SampledRecord<'_>], lines: &[&str]) -> Vec<String> {
     let is_name = |value: &Vec<u8>| {
         // The test for digits also rejects an empty value, so a column that is empty in stack frames identifies no writer.
         !value.starts_with(b"{")
@@ -465,26 +486,14 @@ fn find_writer_fields(
             are_few && values.iter().all(is_name) || values.iter().all(|value| value.ends_with(b".log"))
         })
     };
-    let has_usual_name = |name: &String| {
-        let layout = &CATALOG.unlisted.layout;
-        layout
-            .names(Part::Writer)
-            .chain(layout.names(Part::Pod))
-            .any(|usual| usual.eq_ignore_ascii_case(name))
-            && is_most(records, |record| record.fields.get(name).is_some_and(|found| found.is_escaped))
-    };
 
-    let (mut fields, others): (Vec<String>, Vec<String>) = names(records)
-        .into_iter()
-        .filter(is_beside)
-        .partition(|name| listed.is_none() && has_usual_name(name));
-    fields.extend(others.into_iter().filter(names_writers).take(MAX_WRITER_FIELDS));
-    fields
+    let beside = names(records).into_iter().filter(|name| !lines.is_empty() && is_beside(name, lines));
+    beside.filter(names_writers).take(MAX_WRITER_FIELDS).collect()
 }
 
 /// The only field of running text, if the records have times but no levels of their own, and it has some sign of a log.
 /// Many programs print few lines that have a header.
-fn find_text_field(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Evidence)> {
+fn find_text_field(records: &[SampledRecord<'_>]) -> Option<LinePlace> {
     let has_message = is_most(records, |record| has_role(record, |role| matches!(role, KeyRole::Message(_))));
     let own_levels = BTreeSet::from_iter(records.iter().filter_map(|record| record.own.level));
     let all = names(records);
@@ -497,7 +506,7 @@ fn find_text_field(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Evi
     let evidence = evidence_of_field(records, name);
     let values = Vec::from_iter(records.iter().filter_map(|record| value_of(record, name)));
     let is_log = evidence.lines > 0 || values.iter().any(|value| hints_at_log(value));
-    is_log.then(|| (vec![LinePlace::Field(name.clone())], evidence))
+    is_log.then(|| LinePlace::Field(name.clone()))
 }
 
 /// The number of different texts of several words in a field that nearly all records have as a text, and that is no time.
@@ -515,6 +524,15 @@ fn sentences_in(records: &[SampledRecord<'_>], name: &str) -> usize {
 fn find_message(records: &[SampledRecord<'_>]) -> Option<String> {
     let [name] = message_candidates(records).try_into().ok()?;
     Some(name)
+}
+
+/// The key that `parse` would take for the message of a framed row, unless the form has a usual one.
+fn find_message_alias(records: &[SampledRecord<'_>], form: &Form) -> Option<String> {
+    let all = names(records);
+    if form.layout.names(Part::Line).any(|usual| all.iter().any(|name| name.eq_ignore_ascii_case(usual))) {
+        return None;
+    }
+    all.into_iter().find(|name| matches!(role(name.as_bytes()), Some(KeyRole::Message(_))))
 }
 
 /// The fields of running text in JSON records that have no message under a usual name. In a log with neither levels nor such a
@@ -544,7 +562,7 @@ fn message_candidates(records: &[SampledRecord<'_>]) -> Vec<String> {
         let is_message = |name: &&String| {
             let values = records.iter().filter_map(|record| value_of(record, name));
             sentences_in(records, name) > 1
-                && 2 * values.filter(|value| is_user_agent(value)).count() < records.len()
+                && 2 * values.filter(|value| is_prose(value)).count() > records.len()
         };
         others.into_iter().filter(is_message).cloned().collect()
     } else {
@@ -552,15 +570,20 @@ fn message_candidates(records: &[SampledRecord<'_>]) -> Vec<String> {
     }
 }
 
-/// Whether a text starts with a product and its version, as `Mozilla/5.0` does.
-fn is_user_agent(text: &[u8]) -> bool {
-    let first_word = text.split(|byte| *byte == b' ').next().unwrap_or_default();
-    first_word.windows(2).any(|pair| pair[0] == b'/' && pair[1].is_ascii_digit())
+/// Whether a text has several words, and a plain one after its first. A name, a list of pairs and a user agent have none.
+fn is_prose(text: &[u8]) -> bool {
+    let is_plain =
+        |word: &[u8]| word.len() > 1 && word.iter().all(|byte| byte.is_ascii_lowercase() || !byte.is_ascii());
+    let mut words = text.split(|byte| *byte == b' ');
+    let is_product = words
+        .next()
+        .is_some_and(|first| first.windows(2).any(|pair| pair[0] == b'/' && pair[1].is_ascii_digit()));
+    !is_product && words.any(is_plain)
 }
 
 /// The records' message or other text, if it is a single line of a stack trace in some. An application would keep its trace in
 /// one record, so a shipper has cut this output into lines. That shows nothing about the levels that it has added.
-fn find_field_with_frames(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Evidence)> {
+fn find_field_with_frames(records: &[SampledRecord<'_>]) -> Option<LinePlace> {
     let is_message = |role| matches!(role, KeyRole::Message(_) | KeyRole::Log);
     let has_message = is_most(records, |record| has_role(record, |role| matches!(role, KeyRole::Message(_))));
     let is_line = |name: &String| {
@@ -573,7 +596,7 @@ fn find_field_with_frames(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlac
     };
 
     let name = names(records).into_iter().find(is_line)?;
-    Some((vec![LinePlace::Field(name)], Evidence::default()))
+    Some(LinePlace::Field(name))
 }
 
 /// Whether a text is one line that occurs only in the middle of a stack trace.
@@ -590,13 +613,15 @@ fn hints_at_log(text: &[u8]) -> bool {
 }
 
 /// The prefix of nearly all lines after which the most is understood, if that is clearly more than with it.
-fn find_prefix(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Evidence)> {
+fn find_prefix(records: &[SampledRecord<'_>]) -> Option<LinePlace> {
     let records = &records[..records.len().min(PREFIX_SAMPLE)];
-    if records.iter().any(|record| json::is_object(record.text)) {
+    if records.len() < MIN_CONSTANT_SAMPLE || records.iter().any(|record| json::is_object(record.text)) {
         return None;
     }
     let understood =
         records.iter().filter(|record| record.own.level.is_some() || record.own.has_call).count();
+    let levelled =
+        records.iter().filter(|record| record.own.level.is_some() && record.starts_with_level()).count();
     let is_varied = BTreeSet::from_iter(records.iter().filter_map(|record| record.own.level)).len() > 1;
     let has_own_format = is_varied && 2 * understood > records.len();
 
@@ -604,12 +629,14 @@ fn find_prefix(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Evidenc
         2 * records.iter().filter(|record| record.own.level.is_some() && record.own.has_time).count()
             > records.len();
 
-    let mut best: Option<((usize, Reverse<usize>), LinePlace, Evidence)> = None;
+    let mut best: Option<((usize, Reverse<usize>), LinePlace)> = None;
     for place in prefix_places() {
         let is_constant = !has_headers && is_constant_prefix(records, &place);
         let is_candidate = is_constant || !has_own_format && have_prefix(records, &place);
         if !is_candidate
             || adds_nothing(records, &place)
+            || !is_constant && !may_have_lines(records, &place)
+            || cuts_sentence(records, &place, is_constant)
             || records.iter().any(|record| cuts_time(record.text, &place))
         {
             continue;
@@ -617,6 +644,10 @@ fn find_prefix(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Evidenc
 
         let evidence =
             Evidence::collect(records, |record| Some(place.find_rest(record.text)?.to_text(record.text)));
+        // After a level, a word such as that in `Sending INFO to the client` is part of the message.
+        if 2 * levelled > records.len() && 2 * evidence.timed <= evidence.lines {
+            continue;
+        }
         // After a whole header, a call is the message and no further line.
         let gains = if has_headers { evidence.level_gains } else { evidence.gains };
         let is_clear = evidence.exceeds(4, records.len()) && gains >= 2 && 10 * gains >= evidence.lines;
@@ -629,10 +660,18 @@ fn find_prefix(records: &[SampledRecord<'_>]) -> Option<(Vec<LinePlace>, Evidenc
         let rank =
             ((2 * evidence.score + evidence.continuations) >> usize::from(is_aligned), Reverse(length));
         if (is_clear || is_constant && hides_log) && best.as_ref().is_none_or(|(best, ..)| rank > *best) {
-            best = Some((rank, place, evidence));
+            best = Some((rank, place));
         }
     }
-    best.map(|(_, place, evidence)| (vec![place], evidence))
+    best.map(|(_, place)| place)
+}
+
+/// Whether any of some records from all over the sample has a log line at a place. Most places have none.
+fn may_have_lines(records: &[SampledRecord<'_>], place: &LinePlace) -> bool {
+    let mut some = records.iter().step_by(records.len().div_ceil(PREFIX_PROBES) | 1);
+    some.any(|record| {
+        place.find_rest(record.text).is_some_and(|line| Signs::of(&record.text[line.range]).score() > 0)
+    })
 }
 
 /// Whether at most one record in twenty lacks a place.
@@ -649,6 +688,17 @@ fn adds_nothing(records: &[SampledRecord<'_>], place: &LinePlace) -> bool {
     let other = LinePlace::Rest { separator, count, padding: Padding::One };
     let range_at = |place: &LinePlace, text| place.find_rest(text).map(|line| line.range);
     records.iter().all(|record| range_at(place, record.text) == range_at(&other, record.text))
+}
+
+/// Whether the lines go on with one word for a failure, as after `Tool` in `Tool error: …`. After a prefix that varies,
+/// only those count that look like log lines.
+fn cuts_sentence(records: &[SampledRecord<'_>], place: &LinePlace, is_constant: bool) -> bool {
+    let rests = records.iter().filter_map(|record| Some(&record.text[place.find_rest(record.text)?.range]));
+    let mut words = rests
+        .filter(|rest| is_constant || Signs::of(rest).score() > 0)
+        .map(|rest| Vec::from_iter(rest.iter().copied().take_while(u8::is_ascii_lowercase)));
+    let Some(word) = words.next() else { return false };
+    Level::parse(&word) >= Some(Level::Warn) && words.all(|other| other == word)
 }
 
 /// Whether a place is between the date and the time of day.
@@ -673,10 +723,15 @@ fn is_constant_prefix(records: &[SampledRecord<'_>], place: &LinePlace) -> bool 
     let prefix_of = |record: &SampledRecord<'_>| {
         Some(Vec::from_iter(prefix_shape(record.text, &place.find_rest(record.text)?)))
     };
-    let Some(first) = prefix_of(&records[0]).filter(|_| records.len() >= MIN_CONSTANT_SAMPLE) else {
+    let Some(first) = prefix_of(&records[0]) else {
         return false;
     };
-    let words = Vec::from_iter(first.split(|byte| !byte.is_ascii_alphabetic()).filter(|word| word.len() > 1));
+    let mut plain = Vec::new();
+    ansi::strip_into(
+        &records[0].text[..place.find_rest(records[0].text).map_or(0, |line| line.range.start)],
+        &mut plain,
+    );
+    let words = Vec::from_iter(plain.split(|byte| !byte.is_ascii_alphabetic()).filter(|word| word.len() > 1));
     let has_text = |record: &&SampledRecord<'_>| {
         place.find_rest(record.text).is_some_and(|line| !line.is_blank(record.text))
     };
@@ -750,9 +805,11 @@ fn find_stream(records: &[SampledRecord<'_>]) -> Option<String> {
 }
 
 /// The field with the levels, if `parse` finds none.
-fn find_level(records: &[SampledRecord<'_>]) -> Option<String> {
-    let has_own = records.iter().any(|record| record.own.level.is_some());
-    names(records).into_iter().filter(|_| !has_own).find(|name| has_levels(records, name))
+fn find_level(records: &[SampledRecord<'_>], lines: &[&str]) -> Option<String> {
+    if 2 * records.iter().filter(|record| record.own.level.is_some()).count() >= records.len() {
+        return None;
+    }
+    names(records).into_iter().find(|name| is_beside(name, lines) && has_levels(records, name))
 }
 
 /// Whether a field has levels. A record's subject may have a `kind` such as `critical`, so the name must fit, or else the
@@ -766,7 +823,7 @@ fn has_levels(records: &[SampledRecord<'_>], name: &str) -> bool {
 }
 
 /// Whether a JSON record has a member that is about a tool. It then reports a call itself, whatever texts it quotes.
-pub(crate) fn names_tool(record: &[u8]) -> bool {
+fn names_tool(record: &[u8]) -> bool {
     let mut is_found = false;
     json::members(record, |member| {
         let key = &record[member.key.0..member.key.1];
@@ -824,9 +881,16 @@ mod tests {
             "LINE",
             r#"{"time":17731116{N},"level":"LEVEL","msg":"stored","req":{"time":1,"msg":"a"}}"#,
             "order {N} stored",
+            "\x1b[32mINFO\x1b[39m [03:00:{N}.465] (22553): \x1b[36morder stored\x1b[39m",
         ] {
             assert_eq!(decide(layout), None, "{layout}");
         }
+
+        let lines: [&[u8]; 2] = [
+            b"2026/03/10 03:00:00 Calling tool search with arguments none",
+            b"2026/03/10 03:00:01 Tool search returned an error: no index",
+        ];
+        assert!(SampledForm::infer(&lines.repeat(3), &EnvelopeFields::default()).is_none());
 
         let record = |n: usize| {
             let message = if n.is_multiple_of(5) { "ERROR: the child has failed" } else { "order stored" };

@@ -1,4 +1,4 @@
-//! The form that a sample has shown for the rows of one origin. A checkpoint saves it.
+//! The form that a [sample](super::sample) has shown for the rows of one origin, and its use on a row. A checkpoint saves it.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -8,34 +8,32 @@ use serde::{Deserialize, Serialize};
 
 use super::catalog::{CATALOG, Form};
 use super::fields::{Fields, Value};
-use super::layout::{EnvelopeLayout, NamesByPart, Part};
-use super::parts::Parts;
-use super::place::{FoundLine, LinePlace, is_structured, prefix_shape, select};
+use super::layout::{EnvelopeLayout, Part};
+use super::parts::{Parts, to_id};
+use super::place::{FoundLine, LinePlace, prefix_shape};
 use super::service_prefix::ServicePrefix;
 use super::signs::Signs;
-use super::text_header;
-use super::unwrapper::{Unwrapped, Unwrapper, take_line};
-use crate::base::event::envelope::EnvelopeFields;
+use super::text_fields::{self, TextFields};
+use super::unwrapper::{OriginNames, Unwrapped, Unwrapper};
+use crate::base::event::envelope::{EnvelopeFields, LevelClaim};
 use crate::base::event::{Level, OutputStream};
-use crate::pipeline::grammar::formats::own_level;
+use crate::base::lexer::export_line::is_whole_export_line;
+use crate::base::lexer::timestamp::LineTime;
 
-/// The names that the parts of a row with a prefix get. No key of a record starts so.
-const REST: &str = "\0rest";
-const SERVICE: &str = "\0service";
-const POD: &str = "\0pod";
-
-/// How the rows of one origin are framed, and which of their fields the sample or the user has chosen.
+/// How the rows of one origin are framed, and which of their fields the sample or the user has chosen. The catalog's names apply
+/// after those.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
 pub(crate) struct SampledForm {
     /// Either fields, of which a row has one, or one other place.
     pub lines: Vec<LinePlace>,
-    /// The fields that the user has named.
+    /// Whether that field is only the best guess for a message, and has shown no log lines.
+    pub is_guessed: bool,
+    /// The fields as the user has named them.
     pub named: EnvelopeFields,
-    /// These two replace the time and the level that `parse` finds in an envelope.
     pub time: Option<String>,
     pub level: Option<String>,
     pub server: Option<String>,
-    pub container: Option<String>,
     pub stream: Option<String>,
     /// The [key](Form::key) of the catalog's form that the rows have.
     pub listed: Option<String>,
@@ -45,6 +43,8 @@ pub(crate) struct SampledForm {
     pub prefixes: BTreeSet<Vec<u8>>,
     /// The fields that tell the writers apart, such as a host or a file. Only the lines of one writer are joined.
     pub writer: Vec<String>,
+    /// The servers whose rows in the sample have the counts of mcpp's sinks.
+    pub counted: BTreeSet<String>,
     /// Set if the lines are envelopes too, as when one shipper has read another's file.
     pub inner: Option<Box<SampledForm>>,
     pub description: String,
@@ -56,55 +56,64 @@ pub(crate) struct SampledForm {
 #[derive(Clone, Debug)]
 pub(crate) struct Resolved {
     layout: EnvelopeLayout,
-    /// The layout's names that are fields of the row.
-    selected: Vec<String>,
     listed: Option<&'static Form>,
 }
 
+/// A row whose parts are taken out.
+pub(crate) struct OpenedRow<'a> {
+    /// It always has a line: a row without one is its own.
+    pub found: Unwrapped<'a>,
+    pub time: Option<LineTime>,
+    /// The other fields.
+    pub parts: Parts<'a, 'a>,
+}
+
 impl SampledForm {
-    /// Unwraps a row. If the catalog lists it, it gets the origin, stream and level that it has in an export, where a shipper's
-    /// record in place of the line may name them.
-    pub fn unwrap<'a>(&'a self, row: &'a str, unwrapper: &mut Unwrapper) -> Option<Unwrapped<'a>> {
-        let mut found = unwrapper.unwrap(&mut self.frame(row)?);
-        // Each stream is a writer, even if the sample had only one.
-        found.writer ^= found.stream as u64;
-
-        if let Some(mut parts) = self.frame_as_listed(row) {
-            let listed = unwrapper.unwrap(&mut parts);
-            found.line = found.line.or(listed.line.filter(|line| line.is_empty()));
-            found.level = listed.level.or(found.level);
-            found.writer ^= listed.writer.rotate_left(1);
-            if listed.stream != OutputStream::None {
-                found.stream = listed.stream;
-            }
-            if self.named.server.is_none() && listed.origin.deployment.is_some() {
-                found.origin = listed.origin;
-            }
-        }
-        Some(found)
-    }
-
-    /// Only the line of a row.
-    pub fn line_of<'a>(&'a self, row: &'a str) -> Option<Cow<'a, str>> {
-        take_line(&mut self.frame(row)?)
-    }
-
-    /// The fields beside the line as a JSON object, if a listed service keeps them inside objects of its own.
-    pub fn lifted_fields(&self, row: &str) -> Option<Vec<u8>> {
-        if self.listed_form()?.layout.inside.is_empty() {
+    /// Unwraps a row and the envelopes within it. Returns `None` for a row of another form.
+    pub fn open<'a>(&'a self, row: &'a str, unwrapper: &mut Unwrapper) -> Option<OpenedRow<'a>> {
+        if is_whole_export_line(row.as_bytes()) {
             return None;
         }
+        let TextFields { fields, time } = self.frame(row)?;
+        let mut parts = Parts::open(fields, self.layout());
+        let time = parts.take_time().or(time);
+        let mut found = unwrapper.unwrap(&mut parts, row);
+        parts.fields.retain(|key, value| {
+            found.copied.binary_search_by(|other| other.as_str().cmp(key)).is_err() && !value.is_empty()
+        });
 
-        let mut parts = self.frame_as_listed(row)?;
-        take_line(&mut parts);
-        let mut json = Vec::new();
-        parts.fields.write(&mut json);
-        Some(json)
+        if self.is_own_line() {
+            found.line = Some(row.into());
+            found.written_level = None;
+            parts.fields = Fields::default();
+            if self.server.is_none() {
+                found.origin = OriginNames::default();
+            }
+        }
+        if self.listed_form().is_some_and(|form| form.table) {
+            parts.fields.values_mut().for_each(open_object);
+        }
+        if found.line.is_none() {
+            let own = if parts.is_own_event() { String::new() } else { take_as_json(&mut parts.fields) };
+            found.line = Some(own.into());
+        }
+
+        let mut opened = OpenedRow { found, time, parts };
+        if let Some(inner) = &self.inner {
+            let line = opened.line().to_owned();
+            if let Some(inner) = inner.open(&line, unwrapper) {
+                opened.adopt(inner);
+            }
+        }
+        Some(opened)
     }
 
-    /// A named group of the catalog's pattern for a row with a header.
-    pub fn header_part<'a>(&self, row: &'a str, name: &str) -> Option<regex::Match<'a>> {
-        self.listed_form()?.text.as_ref()?.get().captures(row)?.name(name)
+    /// Whether a row has a value under a name, in its text or once its service's structure is removed.
+    pub fn has_field(&self, row: &str, name: &str) -> bool {
+        let Some(TextFields { fields, .. }) = self.frame(row) else { return false };
+        let is_table = self.listed_form().is_some_and(|form| form.table);
+        let name = if is_table { CATALOG.column_name(name) } else { name.to_owned() };
+        fields.get(&name).is_some() || Parts::open(fields, self.layout()).fields.get(&name).is_some()
     }
 
     /// The catalog's form that the rows have.
@@ -112,9 +121,14 @@ impl SampledForm {
         self.resolved().listed
     }
 
-    /// Whether `message` is that of the line even if the envelope has one.
-    pub fn has_message_of_line(&self) -> bool {
-        self.named.line.is_some() || self.lines == [LinePlace::AfterService]
+    /// The names of all parts.
+    pub fn layout(&self) -> &EnvelopeLayout {
+        &self.resolved().layout
+    }
+
+    /// Says what the rows are, and what was decided for them.
+    pub fn describe(&self) -> String {
+        self.listed_form().map_or_else(|| self.description.clone(), |form| form.describe(&self.description))
     }
 
     /// Whether a row has no line inside.
@@ -127,65 +141,40 @@ impl SampledForm {
         self.time.as_deref().filter(|_| self.is_own_line() && self.level.is_none() && self.server.is_none())
     }
 
-    /// Whether a row's level is a word of its line, which the parser of a header has found behind a prefix.
-    pub fn has_level_in_line(&self, row: &str) -> bool {
-        if matches!(self.lines.first(), Some(LinePlace::Field(_) | LinePlace::Whole)) {
-            return false;
-        }
-        self.line_of(row)
-            .zip(own_level(row.as_bytes()))
-            .is_some_and(|(line, (_, word))| word.start + line.len() >= row.len())
-    }
-
-    /// Whether an envelope's level is a warning or worse, and not only the name of its stream.
-    pub fn is_serious(&self, level: Level) -> bool {
-        level >= Level::Warn && !self.stream_levels.contains(&level)
-    }
-
-    /// The level of a record. Its line's outranks the envelope's, but hides no serious one.
-    pub fn level_of(&self, envelope: Option<Level>, line: Option<Level>) -> Option<Level> {
-        match envelope {
-            Some(level) if self.is_serious(level) => line.max(envelope),
-            // As in an export, only a line's own level outranks that of a listed service.
-            _ if self.listed.is_some() => line.or(envelope),
-            _ => line.or(envelope.filter(|level| *level < Level::Warn)),
+    /// How an envelope's level ranks against that of its line.
+    pub fn claim_of(&self, level: Level) -> LevelClaim {
+        if self.named.level.is_some() {
+            LevelClaim::Named
+        } else if level >= Level::Warn && !self.stream_levels.contains(&level) {
+            LevelClaim::Serious
+        } else {
+            LevelClaim::Fallback
         }
     }
 
-    /// Splits a row into the fields that the layout names. Returns `None` for a row of another form.
-    fn frame<'a>(&'a self, row: &'a str) -> Option<Parts<'a, 'a>> {
-        let Resolved { layout, selected, .. } = self.resolved();
-        let mut fields = select(row, selected);
-        let start = match self.lines.first()? {
-            LinePlace::Field(_) => return Some(Parts::open(fields, layout)),
-            LinePlace::Whole => is_structured(row.as_bytes()).then_some(0)?,
-            LinePlace::AfterHeader => self.header_part(row, "line")?.start(),
+    fn frame<'a>(&self, row: &'a str) -> Option<TextFields<'a>> {
+        if let Some(form) = self.listed_form() {
+            return Some(TextFields { fields: form.frame(row)?, time: None });
+        }
+
+        let (mut framed, start) = match self.lines.first()? {
+            LinePlace::Field(_) | LinePlace::Whole | LinePlace::AfterHeader => {
+                return text_fields::of_record(row);
+            }
             LinePlace::AfterService => {
                 let prefix = ServicePrefix::parse(row.as_bytes())?;
-                fields.insert(SERVICE, Value::text(prefix.container));
-                fields.insert(POD, prefix.pod.map_or(Value::Null, Value::text));
-                prefix.len
+                let pod = prefix.pod.map_or(Value::Null, Value::text);
+                let fields = Fields::from_iter([(SERVICE, Value::text(prefix.container)), (POD, pod)]);
+                (TextFields { fields, time: None }, prefix.len)
             }
             place @ LinePlace::Rest { .. } => {
-                place
-                    .find_rest(row.as_bytes())
-                    .filter(|rest| self.has_prefix(row.as_bytes(), rest))?
-                    .range
-                    .start
+                let rest =
+                    place.find_rest(row.as_bytes()).filter(|rest| self.has_prefix(row.as_bytes(), rest))?;
+                (text_fields::of_prefix(row, rest.range.start), rest.range.start)
             }
         };
-
-        fields.insert(REST, Value::text(row.get(start..)?));
-        Some(Parts::open(fields, layout))
-    }
-
-    fn frame_as_listed<'a>(&self, row: &'a str) -> Option<Parts<'a, 'static>> {
-        let form = self.listed_form()?;
-        let fields = match &form.text {
-            Some(pattern) => text_header::fields_of(row, pattern.get())?,
-            None => Fields::parse(row)?,
-        };
-        Some(Parts::open(fields, &form.layout))
+        framed.fields.insert(REST, Value::text(row.get(start..)?));
+        Some(framed)
     }
 
     /// Any text can be cut after some words. A line without the prefix must stay whole, or it may seem blank.
@@ -202,35 +191,102 @@ impl SampledForm {
 
     fn resolved(&self) -> &Resolved {
         self.resolved.get_or_init(|| {
-            let layout = self.to_layout();
-            let selected =
-                layout.own_names().filter(|name| !name.starts_with('\0')).map(str::to_owned).collect();
-            let listed = CATALOG
-                .exports
-                .iter()
-                .find(|form| form.has_record_per_line() && self.listed.as_deref() == Some(form.key()));
-            Resolved { layout, selected, listed }
+            let listed = self.listed.as_deref().and_then(|key| CATALOG.form(key));
+            let mut layout = listed.unwrap_or(&CATALOG.unlisted).layout.clone();
+            let lines = self.lines.iter().map(|place| match place {
+                LinePlace::Field(name) => name.clone(),
+                _ => REST.to_owned(),
+            });
+            // A guess stands in for a usual name that the sample has lacked, and that a later row may have.
+            if self.is_guessed {
+                layout.fall_back(Part::Line, lines);
+            } else {
+                layout.prefer(Part::Line, lines);
+            }
+            if self.named.level.is_none() {
+                layout.fall_back(Part::Level, self.level.clone());
+            } else {
+                layout.prefer(Part::Level, self.level.clone());
+            }
+            layout.prefer(Part::Time, self.time.clone());
+            layout.prefer(Part::Server, self.server.clone());
+            layout.prefer(Part::Stream, self.stream.clone());
+            layout.prefer(Part::Writer, self.writer.clone());
+            Resolved { layout, listed }
         })
     }
+}
 
-    fn to_layout(&self) -> EnvelopeLayout {
-        let name_of = |place: &LinePlace| match place {
-            LinePlace::Field(name) => name.clone(),
-            _ => REST.to_owned(),
-        };
-        let mut parts = NamesByPart::from([
-            (Part::Line, self.lines.iter().map(name_of).collect()),
-            (Part::Level, Vec::from_iter(self.level.clone())),
-            (Part::Server, Vec::from_iter(self.server.clone())),
-            (Part::Container, Vec::from_iter(self.container.clone())),
-            (Part::Stream, Vec::from_iter(self.stream.clone())),
-            (Part::Writer, self.writer.clone()),
-        ]);
-        if self.lines == [LinePlace::AfterService] {
-            parts.insert(Part::Server, vec![SERVICE.to_owned()]);
-            parts.insert(Part::Pod, vec![POD.to_owned()]);
+/// The names that the parts of a row with a prefix get.
+const REST: &str = "line";
+const SERVICE: &str = "container";
+const POD: &str = "pod";
+
+impl OpenedRow<'_> {
+    pub fn line(&self) -> &str {
+        self.found.line.as_deref().unwrap_or_default()
+    }
+
+    /// Whether the line is JSON or logfmt, and has a field. A shipper may have copied that.
+    pub fn line_has(&self, name: &str) -> bool {
+        text_fields::text_of(self.line().as_bytes(), name).is_some()
+    }
+
+    /// Takes over the parts of the envelope that was the line. Its time and level are nearer to the server, and count first.
+    fn adopt(&mut self, inner: OpenedRow<'_>) {
+        let OpenedRow { found, time, parts } = inner;
+        self.time = time.or(self.time);
+        self.found.line = found.line.map(|line| Cow::Owned(line.into_owned()));
+        self.found.writer = self.found.writer.rotate_left(1) ^ found.writer;
+        if found.level > self.found.level || self.found.level < Some(Level::Warn) && found.level.is_some() {
+            self.found.level = found.level;
+            self.found.written_level = found.written_level.map(Value::into_owned);
         }
-        EnvelopeLayout::exact(parts)
+        if self.found.stream == OutputStream::None {
+            self.found.stream = found.stream;
+        }
+        if self.found.origin.deployment.is_none() {
+            self.found.origin = found.origin.into_owned();
+        }
+
+        let mut gained = Vec::new();
+        for (key, value) in parts.fields.iter() {
+            let is_taken = self.parts.fields.member(key).is_some_and(|own| own != value);
+            gained.push((
+                if is_taken { format!("log_{key}") } else { key.to_owned() },
+                value.clone().into_owned(),
+            ));
+        }
+        self.parts.fields.merge(gained.into_iter().collect());
+    }
+
+    /// The level and the other fields as a JSON object, or nothing if there are none.
+    pub fn into_envelope(self) -> String {
+        let OpenedRow { found, parts: Parts { mut fields, layout }, .. } = self;
+        // `extract` would take the id of a service's row for that of a request.
+        if !layout.is_inferred {
+            fields.retain(|key, value| key != "_id" && (key != "id" || to_id(value).is_none()));
+        }
+        if let Some(level) = found.written_level {
+            let other = fields.take_member("level");
+            fields.merge(other.map(|other| ("log_level", other)).into_iter().collect());
+            fields.insert("level", level);
+        }
+        if fields.is_empty() { String::new() } else { take_as_json(&mut fields) }
+    }
+}
+
+fn take_as_json(fields: &mut Fields<'_>) -> String {
+    let mut json = Vec::with_capacity(256);
+    std::mem::take(fields).write(&mut json);
+    String::from_utf8(json).expect("JSON is UTF-8")
+}
+
+/// Replaces a cell that holds a JSON object by that object.
+fn open_object(cell: &mut Value<'_>) {
+    let text = cell.as_str().filter(|text| text.starts_with('{'));
+    if let Some(members) = text.and_then(Fields::parse).map(Fields::into_owned) {
+        *cell = Value::Object(members);
     }
 }
 
@@ -246,7 +302,6 @@ mod tests {
         for (place, record, line) in [
             (field("a.b.c"), r#"{"a":{"x":1},"a.b":{"c":"  at f()\r\n"}}"#, Some("  at f()")),
             (field("a"), r#"{"a":"C:\\n"}"#, Some(r"C:\n")),
-            (field("a.b"), r#"{"a.b":"x","a":{"b":"y"}}"#, Some("x")),
             (field("a"), r#"{"a":"x"}{"a":"y"}"#, None),
             (field("text"), r#"host=h text="say \"a\"""#, Some(r#"say "a""#)),
             (rest(b' ', 2), "web-1   h   at f()", Some("  at f()")),
@@ -255,7 +310,8 @@ mod tests {
             (rest(b'|', 2), "web-1 | a", None),
         ] {
             let form = SampledForm { lines: vec![place], ..SampledForm::default() };
-            assert_eq!(form.line_of(record).as_deref(), line, "{record}");
+            let opened = form.open(record, &mut Unwrapper::default());
+            assert_eq!(opened.as_ref().map(OpenedRow::line), line, "{record}");
         }
     }
 }

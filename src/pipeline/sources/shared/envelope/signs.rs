@@ -1,6 +1,6 @@
 //! Judges how much a text looks like a log line.
 
-use super::place::text_of;
+use super::text_fields::text_of;
 use crate::base::event::{Level, json};
 use crate::base::lexer::ansi;
 use crate::pipeline::grammar::formats::{self, ParsedLine, logfmt, own_level};

@@ -1,6 +1,6 @@
 //! Applies a layout to one row: finds its line, its origin and its stream, and leaves the other fields.
 //!
-//! The caller reads the time with [`Parts::take`], because that needs the zone and the dates of its log.
+//! The caller reads the time with [`Parts::take_time`].
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -11,10 +11,12 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use super::catalog::CATALOG;
 use super::fields::{Fields, Initials, Value};
 use super::layout::Part;
-use super::parts::{Parts, narrow, to_id, to_text};
+use super::parts::{Parts, is_same_value, narrow, to_id, to_stream, to_text};
 use crate::base::event::{Level, OutputStream, template_of};
 use crate::base::lexer::export_line::is_whole_export_line;
 use crate::base::lexer::json;
+use crate::pipeline::grammar::key_aliases::KeyRole;
+use crate::pipeline::grammar::level_scale::{LevelScale, level_word};
 use crate::pipeline::sources::shared::decode::{owner_of_pod, service_of_task};
 
 /// Limits on the names of logs whose servers are remembered.
@@ -27,11 +29,12 @@ pub(crate) struct Unwrapped<'a> {
     pub line: Option<Cow<'a, str>>,
     pub origin: OriginNames<'a>,
     pub stream: OutputStream,
-    /// The level, if it is a usual word or number.
     pub level: Option<Level>,
+    /// The row's word for it.
+    pub written_level: Option<Value<'a>>,
     /// A hash of the fields that tell the writers of one server apart.
     pub writer: u64,
-    /// The keys that a JSON line has in common with its row, in order. A shipper has copied these members.
+    /// The keys of the members that a JSON line has in common with its row, in order. A shipper has copied these members.
     pub copied: Vec<String>,
 }
 
@@ -41,6 +44,14 @@ pub(crate) struct OriginNames<'a> {
     pub deployment: Option<Cow<'a, str>>,
     pub template: Option<Cow<'a, str>>,
     pub container: Option<Cow<'a, str>>,
+}
+
+impl OriginNames<'_> {
+    pub fn into_owned(self) -> OriginNames<'static> {
+        let [deployment, template, container] =
+            [self.deployment, self.template, self.container].map(|name| Some(name?.into_owned().into()));
+        OriginNames { deployment, template, container }
+    }
 }
 
 struct Line<'a> {
@@ -54,18 +65,19 @@ struct Line<'a> {
 pub(crate) struct Unwrapper {
     /// The results of [`find_server`].
     servers: FxHashMap<String, Option<Range<usize>>>,
+    /// The scale of the rows' levels.
+    pub scale: LevelScale,
 }
 
 impl Unwrapper {
-    /// Takes the parts out of a row.
-    pub fn unwrap<'a>(&mut self, parts: &mut Parts<'a, '_>) -> Unwrapped<'a> {
+    /// Takes the parts out of a row, whose text is `row`.
+    pub fn unwrap<'a>(&mut self, parts: &mut Parts<'a, '_>, row: &str) -> Unwrapped<'a> {
         let writers = parts.candidates(Part::Writer).filter_map(|(_, value)| value.as_str());
         let mut writer = writers.fold(0, |sum, text| xxh3_64_with_seed(text.as_bytes(), sum));
 
         let (line, copied) = take_innermost_line(parts).map(|line| (line.text, line.copied)).unzip();
         // A line of mcpp's export has all its fields itself.
-        if !parts.layout.is_exact() && line.as_ref().is_some_and(|line| is_whole_export_line(line.as_bytes()))
-        {
+        if line.as_ref().is_some_and(|line| is_whole_export_line(line.as_bytes())) {
             parts.fields = Fields::default();
         }
 
@@ -75,14 +87,37 @@ impl Unwrapper {
             writer = xxh3_64_with_seed(container.as_bytes(), writer);
         }
 
+        let (level, written_level) = self.take_level(parts, row.as_bytes()).unzip();
         Unwrapped {
             line,
             origin,
             stream: parts.take(Part::Stream, to_stream).unwrap_or_default(),
-            level: take_level(parts),
+            level,
+            written_level,
             writer,
             copied: copied.unwrap_or_default(),
         }
+    }
+
+    fn take_level<'a>(&mut self, parts: &mut Parts<'a, '_>, row: &[u8]) -> Option<(Level, Value<'a>)> {
+        let scale = self.scale;
+        let read = |key: &str, value: &Value<'a>| {
+            let word = to_text(value)?;
+            Some((level_word(word.as_bytes(), key.as_bytes(), row, scale)?, word))
+        };
+        let rank = |role| if let KeyRole::Level(rank) = role { Some(rank) } else { None };
+        let severity = parts
+            .take(Part::Severity, |value| Level::ALL.get(value.as_number::<usize>()?.checked_sub(1)? / 4));
+        let found =
+            parts.take(Part::Level, |value| read("level", value)).or_else(|| parts.take_alias(rank, read));
+        let (level, word) = found.unzip();
+        if row.starts_with(b"{") {
+            self.scale = scale.after(word.as_deref().unwrap_or_default().as_bytes(), row);
+        }
+
+        let level = severity.copied().or(level)?;
+        let word = word.filter(|word| Level::parse(word.as_bytes()) == Some(level));
+        Some((level, Value::String(word.unwrap_or(level.as_str().into()))))
     }
 
     fn take_origin<'a>(&mut self, parts: &mut Parts<'a, '_>) -> OriginNames<'a> {
@@ -91,11 +126,9 @@ impl Unwrapper {
         let (key, mut deployment) =
             parts.find(Part::Server, |value| self.server_in(&to_text(value)?)).unzip();
         let is_stated = key == Some("deployment") || parts.has(Part::Id, to_id);
-        if !parts.layout.is_exact() {
-            parts.fields.retain(|key, value| {
-                !(matches!(key, "deployment" | "container") && value.as_str().is_some())
-            });
-        }
+        parts
+            .fields
+            .retain(|key, value| !(matches!(key, "deployment" | "container") && value.as_str().is_some()));
 
         if let Some(pod) = pod.filter(|_| !is_stated) {
             // Many workloads call their container `app`.
@@ -106,12 +139,9 @@ impl Unwrapper {
             }
         }
 
-        let may_be_task = !parts.layout.is_exact();
         let stated = is_stated.then(|| parts.take(Part::Template, to_text)).flatten();
         let template = stated.or_else(|| {
-            narrow(deployment.as_ref()?, |name| {
-                template_of(name).or_else(|| service_of_task(name).filter(|_| may_be_task))
-            })
+            narrow(deployment.as_ref()?, |name| template_of(name).or_else(|| service_of_task(name)))
         });
         OriginNames { deployment, template, container }
     }
@@ -131,19 +161,11 @@ impl Unwrapper {
     }
 }
 
-/// Takes only the line out of a row.
-pub(crate) fn take_line<'a>(parts: &mut Parts<'a, '_>) -> Option<Cow<'a, str>> {
-    Some(take_innermost_line(parts)?.text)
-}
-
 /// The members of a shipper's record that stands in place of the line become fields of the row.
 fn take_innermost_line<'a>(parts: &mut Parts<'a, '_>) -> Option<Line<'a>> {
     let Some((text, is_object)) = take_line_text(parts) else {
         return has_omitted_line(parts).then(|| Line { text: "".into(), copied: Vec::new() });
     };
-    if parts.layout.is_exact() {
-        return Some(Line { text, copied: Vec::new() });
-    }
 
     let (line, keys) = Line::new(text, parts);
     match as_wrapper(&line.text, keys, is_object) {
@@ -169,22 +191,15 @@ fn take_line_text<'a>(parts: &mut Parts<'a, '_>) -> Option<(Cow<'a, str>, bool)>
         .filter(|(name, value)| value.as_str().is_some() || value.as_object().is_some() && *name != "log");
     let (name, _) = lines.min_by_key(|(_, value)| value.is_empty())?;
 
-    let is_exact = parts.layout.is_exact();
-    let value = if is_exact { parts.fields.take_member(name)? } else { parts.fields.take(name)? };
+    let value = parts.fields.take(name)?;
     let Value::String(mut text) = value else { return Some((value.to_string().into(), true)) };
 
-    let length =
-        if is_exact { without_line_end(&text).len() } else { text.trim_end_matches(['\r', '\n']).len() };
+    let length = text.trim_end_matches(['\r', '\n']).len();
     match &mut text {
         Cow::Borrowed(text) => *text = &text[..length],
         Cow::Owned(text) => text.truncate(length),
     }
     Some((text, false))
-}
-
-fn without_line_end(text: &str) -> &str {
-    let text = text.strip_suffix('\n').unwrap_or(text);
-    text.strip_suffix('\r').unwrap_or(text)
 }
 
 impl<'a> Line<'a> {
@@ -197,9 +212,8 @@ impl<'a> Line<'a> {
                 let key = &text[member.key.0..member.key.1];
                 keys.add(Initials::of(key));
                 let is_copy = |own: &Value<'_>| {
-                    !record.layout.is_inferred
-                        || Value::parse(&text[member.value.0..member.value.1])
-                            .is_some_and(|value| to_text(&value) == to_text(own))
+                    Value::parse(&text[member.value.0..member.value.1])
+                        .is_some_and(|value| is_same_value(&value, own))
                 };
                 if record.fields.member(key).is_some_and(is_copy) {
                     copied.push(key.to_owned());
@@ -223,24 +237,6 @@ fn as_wrapper(line: &str, keys: Initials, is_object: bool) -> Option<Fields<'_>>
     let members = Fields::parse(line)?;
     let is_wrapper = is_known(&|name| members.get(name).is_some()) || is_object && members.len() == 1;
     (is_wrapper && !is_whole_export_line(line.as_bytes())).then_some(members)
-}
-
-fn to_stream(value: &Value<'_>) -> Option<OutputStream> {
-    match value.as_str()?.trim() {
-        "stdout" => Some(OutputStream::Stdout),
-        "stderr" => Some(OutputStream::Stderr),
-        _ => None,
-    }
-}
-
-fn take_level(parts: &mut Parts<'_, '_>) -> Option<Level> {
-    let severity =
-        parts.take(Part::Severity, |value| Level::ALL.get(value.as_number::<usize>()?.checked_sub(1)? / 4));
-    let level = parts.take(Part::Level, |value| match value.as_number() {
-        Some(number @ 10..=60) => Level::from_pino(number),
-        _ => Level::parse(value.as_str()?.trim().as_bytes()),
-    });
-    severity.copied().or(level)
 }
 
 /// The server in a service's name for a log; `None` if that is only an id.

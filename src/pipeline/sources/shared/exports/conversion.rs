@@ -1,43 +1,41 @@
 //! Puts the records of one export back into the order in which they were logged, and notes what the export lacks.
 
+use std::borrow::Cow;
 use std::io::{self, Write};
 
-use rustc_hash::FxHashSet;
-use xxhash_rust::xxh3::xxh3_64;
-
-use super::ExportOptions;
-use super::entry::{Entry, Provenance};
-use super::entry_builder::{EntryBuilder, MAX_FIELD_BYTES};
-use super::pieces::{Piece, VerbatimRows};
-use crate::base::event::{NO_TIME, Nanos};
+use super::pieces::{Piece, VerbatimRows, write_row};
+use super::{Export, ExportOptions, tied_rows};
+use crate::base::event::time_resolution::{ZoneState, resolve};
+use crate::base::event::{NO_TIME, Nanos, time};
 use crate::base::wording::{count, grouped};
 use crate::pipeline::sinks::shared::time_merge::external_sort::{ExternalSort, SortLimits};
 use crate::pipeline::sources::shared::envelope::catalog::Form;
 use crate::pipeline::sources::shared::envelope::fields::Fields;
+use crate::pipeline::sources::shared::envelope::layout::Part;
+use crate::pipeline::sources::shared::envelope::parts::Parts;
+use crate::pipeline::sources::shared::envelope::sampled_form::SampledForm;
 
 /// The records of one time are ordered in groups of this many bytes.
 const MAX_TIED_BYTES: usize = 8 << 20;
 
-/// Limit on the servers that are known to have counts. The records of further ones are recognised by their ids.
-const MAX_SERVERS: usize = 1_000_000;
-
 /// The state of one export.
 pub(super) struct Conversion<'l, W> {
     form: &'l Form,
-    entries: EntryBuilder<'l>,
-    /// An encoded entry, or the lines of one.
+    key: Cow<'l, str>,
+    roles: Option<&'l SampledForm>,
+    options: ExportOptions,
+    clock: ZoneState,
+    /// The text of one piece.
     scratch: Vec<u8>,
     sort: ExternalSort,
     out: W,
     last_time: Nanos,
     /// How much more often the time has risen than fallen.
     trend: i64,
-    /// The servers for which one of mcpp's sinks has stored counts. Their other lines are extracted already too.
-    counted: FxHashSet<u64>,
+    /// The length of the longest row.
+    pub longest: usize,
     /// The records that have a line.
     lines: u64,
-    /// The records that have lost long fields.
-    shortened: u64,
     /// The mark of a search that has failed, on any page.
     failure: Option<&'l str>,
     records: u64,
@@ -48,23 +46,23 @@ pub(super) struct Conversion<'l, W> {
     summary: Fields<'static>,
 }
 
-fn server_key(entry: &Entry<'_>) -> u64 {
-    xxh3_64(entry.deployment())
-}
-
 impl<'l, W: Write> Conversion<'l, W> {
-    pub fn new(form: &'l Form, options: &ExportOptions, out: W) -> Conversion<'l, W> {
+    pub fn new(export: &'l Export, options: &ExportOptions, out: W) -> Conversion<'l, W> {
+        let mut clock = ZoneState::default();
+        clock.date_orders = options.date_orders.unwrap_or(clock.date_orders);
         Conversion {
-            form,
-            entries: EntryBuilder::new(form, options),
+            form: &export.form,
+            key: export.form.key(),
+            roles: export.roles.as_ref(),
+            options: options.clone(),
+            clock,
             scratch: Vec::new(),
             sort: ExternalSort::new(SortLimits::default(), None),
             out,
             last_time: NO_TIME,
             trend: 0,
-            counted: FxHashSet::default(),
+            longest: 0,
             lines: 0,
-            shortened: 0,
             failure: None,
             records: 0,
             untimed: 0,
@@ -79,26 +77,27 @@ impl<'l, W: Write> Conversion<'l, W> {
         let time = match piece {
             Piece::Record(fields) if self.form.skip.find(&fields).is_some() => return Ok(()),
             Piece::Record(fields) => {
-                let facts = self.entries.build(fields, &mut self.scratch);
+                write_row(&self.key, &fields, &mut self.scratch);
+                self.longest = self.longest.max(self.scratch.len());
+
+                let mut parts = Parts::open(fields, &self.form.layout);
+                let time = parts.take_time();
                 self.records += 1;
-                self.lines += u64::from(facts.has_line);
-                self.untimed += u64::from(facts.time.is_none());
-                self.shortened += u64::from(facts.is_shortened);
-                if facts.has_counts && self.counted.len() < MAX_SERVERS {
-                    self.counted.extend(Entry::decode(&mut &self.scratch[..]).as_ref().map(server_key));
-                }
-                facts.time.unwrap_or(self.last_time)
+                self.lines += u64::from(parts.candidates(Part::Line).any(|(_, line)| !line.is_empty()));
+                self.untimed += u64::from(time.is_none());
+                time
             }
             Piece::Stray(text) => {
                 self.stray += 1;
-                Entry { line: text.as_bytes(), ..Entry::default() }.encode(&mut self.scratch);
-                self.last_time
+                self.scratch.extend_from_slice(text.as_bytes());
+                None
             }
-            Piece::Verbatim(VerbatimRows { text, time, line }) => {
+            Piece::Verbatim(VerbatimRows { text, time }) => {
+                let Some(text) = text.strip_suffix(b"\n") else { return Ok(()) };
                 self.records += 1;
                 self.lines += 1;
-                Entry { line: line.as_bytes(), verbatim: text, ..Entry::default() }.encode(&mut self.scratch);
-                time.and_then(|time| self.entries.resolve(time)).unwrap_or(self.last_time)
+                self.scratch.extend_from_slice(text);
+                time
             }
             Piece::Summary(summary) => {
                 self.failure = self.failure.or(self.form.failed.find(&summary));
@@ -110,11 +109,17 @@ impl<'l, W: Write> Conversion<'l, W> {
                 return Ok(());
             }
         };
+
+        let zone = self.options.zone.filter(|_| !self.form.utc);
+        let time =
+            time.and_then(|time| resolve(time, NO_TIME, time::process_start(), zone, &mut self.clock).0);
+        let time = time.unwrap_or(self.last_time);
         if self.last_time != NO_TIME {
             self.trend += time.cmp(&self.last_time) as i64;
         }
         self.last_time = time;
 
+        self.scratch.push(b'\n');
         self.sort.spill_if_full()?;
         self.sort.push(0, time, time, &self.scratch);
         Ok(())
@@ -130,58 +135,41 @@ impl<'l, W: Write> Conversion<'l, W> {
         let mut sort = std::mem::replace(&mut self.sort, ExternalSort::new(SortLimits::default(), None));
         let mut is_reversed = self.trend < 0 || self.trend == 0 && self.form.newest_first;
         let mut tied = Vec::new();
+        let mut ends = Vec::new();
         let mut time = NO_TIME;
         sort.finish(|frame, body| {
             if frame.time != time || tied.len() > MAX_TIED_BYTES {
-                self.write_tied(&tied, time, &mut is_reversed)?;
+                self.write_tied(&tied, &ends, &mut is_reversed)?;
                 tied.clear();
+                ends.clear();
                 time = frame.time;
             }
             tied.extend_from_slice(body);
+            ends.push(tied.len());
             io::Result::Ok(())
         })?;
-        self.write_tied(&tied, time, &mut is_reversed)?;
+        self.write_tied(&tied, &ends, &mut is_reversed)?;
         self.out.flush()
     }
 
-    /// Writes the encoded entries of one time. An export that is newest first has them in either order.
-    fn write_tied(&mut self, mut encoded: &[u8], time: Nanos, is_reversed: &mut bool) -> io::Result<()> {
-        let Some(first) = Entry::decode(&mut encoded) else { return Ok(()) };
-        if encoded.is_empty() {
-            return self.write(first, time);
+    /// Writes the pieces of one time, which have these ends. An export that is newest first has them in either order.
+    fn write_tied(&mut self, text: &[u8], ends: &[usize], is_reversed: &mut bool) -> io::Result<()> {
+        if ends.len() < 2 {
+            return self.out.write_all(text);
         }
 
-        let mut tied = Vec::from_iter(std::iter::successors(Some(first), |_| Entry::decode(&mut encoded)));
-        if self.trend <= 0 {
-            *is_reversed = is_upside_down(&tied).unwrap_or(*is_reversed);
+        let mut start = 0;
+        let mut pieces =
+            Vec::from_iter(ends.iter().map(|end| &text[std::mem::replace(&mut start, *end)..*end]));
+        let is_numbered = self.roles.is_some_and(|roles| tied_rows::sort_by_sequence(&mut pieces, roles));
+        if !is_numbered && self.trend <= 0 {
+            let shown = self.roles.and_then(|roles| tied_rows::is_upside_down(&pieces, roles));
+            *is_reversed = shown.unwrap_or(*is_reversed);
+            if *is_reversed {
+                pieces.reverse();
+            }
         }
-        if tied.iter().all(|entry| entry.sequence.is_some()) {
-            tied.sort_by_key(|entry| entry.sequence);
-        } else if *is_reversed {
-            tied.reverse();
-        }
-        tied.into_iter().try_for_each(|entry| self.write(entry, time))
-    }
-
-    fn write(&mut self, entry: Entry<'_>, time: Nanos) -> io::Result<()> {
-        if !entry.verbatim.is_empty() {
-            return self.out.write_all(entry.verbatim);
-        }
-
-        let server = server_key(&entry);
-        let is_counted = match entry.provenance {
-            Provenance::Foreign => false,
-            Provenance::Unknown => self.counted.contains(&server),
-            Provenance::OwnId => !self.counted.is_empty(),
-            Provenance::OwnEvent => true,
-        };
-
-        self.scratch.clear();
-        match is_counted {
-            true => entry.write_counted(time, &self.form.layout, &mut self.scratch),
-            false => entry.write_original(time, &mut self.scratch),
-        }
-        self.out.write_all(&self.scratch)
+        pieces.into_iter().try_for_each(|piece| self.out.write_all(piece))
     }
 
     /// Why some of the export is unreadable.
@@ -232,46 +220,13 @@ impl<'l, W: Write> Conversion<'l, W> {
     /// Other reasons why it may be wrong.
     pub fn warnings(&self) -> Vec<String> {
         let warnings = [
-            (self.shortened > 0).then(|| {
-                format!(
-                    "fields of over {} KiB are omitted in {}",
-                    MAX_FIELD_BYTES >> 10,
-                    count(self.shortened, "record")
-                )
-            }),
             (self.records == 0).then(|| "it has no records".to_owned()),
             (self.untimed > 0).then(|| {
                 format!("no readable time in {}; export times as ISO 8601", count(self.untimed, "record"))
             }),
             (self.stray > 0)
                 .then(|| format!("{} of another format, read as text", count(self.stray, "line"))),
-            self.entries
-                .has_guessed_order()
-                .then(|| "day and month may be swapped; set --date-order".to_owned()),
         ];
         warnings.into_iter().flatten().collect()
-    }
-}
-
-/// Whether a stack trace or a key among the lines runs upwards; `None` if there is none.
-fn is_upside_down(tied: &[Entry<'_>]) -> Option<bool> {
-    let place =
-        |mark| tied.iter().position(|entry| str::from_utf8(entry.line).is_ok_and(|line| line.contains(mark)));
-    if let Some((begin, end)) =
-        place("-----BEGIN ").zip(place("-----END ")).filter(|(begin, end)| begin != end)
-    {
-        return Some(begin > end);
-    }
-    let is_frame = |entry: &&Entry<'_>| {
-        ["File \"", "at "].iter().any(|start| entry.line.trim_ascii_start().starts_with(start.as_bytes()))
-    };
-    let origin = &tied.iter().find(is_frame)?.origin;
-    let own = Vec::from_iter(tied.iter().filter(|entry| entry.origin == *origin));
-    let (first, last) = (own.iter().position(is_frame)?, own.iter().rposition(is_frame)?);
-    match own.iter().position(|entry| entry.line.starts_with(b"Traceback (")) {
-        Some(header) => Some(header > first),
-        // Python's trace ends in its exception, and the others start with it.
-        None if own[first].line.trim_ascii_start().starts_with(b"File") => None,
-        None => ((first == 0) != (last + 1 == own.len())).then_some(first == 0),
     }
 }

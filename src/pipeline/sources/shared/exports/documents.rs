@@ -7,7 +7,7 @@ use std::io::{self, BufRead};
 
 use super::pieces::{MAX_RECORD, Piece, PieceSink, decode_text, read_line, too_long};
 use crate::base::lexer::json_nesting::{ByteRole, Nesting};
-use crate::base::lexer::json_repair::repair;
+use crate::pipeline::sources::shared::decode::mention_invalid_bytes;
 use crate::pipeline::sources::shared::envelope::catalog::Form;
 use crate::pipeline::sources::shared::envelope::fields::{Fields, Value};
 use crate::pipeline::sources::shared::envelope::layout::Part;
@@ -273,10 +273,10 @@ impl Walk<'_> {
 }
 
 fn parse(text: &[u8]) -> Option<Value<'_>> {
-    simdutf8::basic::from_utf8(text).ok().and_then(Value::parse).or_else(|| {
-        let text = decode_text(text).into_owned().into_bytes();
-        Value::parse(str::from_utf8(&repair(&text).unwrap_or(text)).ok()?).map(Value::into_owned)
-    })
+    if simdutf8::basic::from_utf8(text).is_err() {
+        mention_invalid_bytes("an export");
+    }
+    Value::parse_leniently(text)
 }
 
 fn to_record<'a>(value: Value<'a>, form: &'a Form) -> Option<Fields<'a>> {

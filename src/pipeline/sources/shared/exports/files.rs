@@ -43,6 +43,8 @@ pub(crate) struct UnwrappedFiles {
     pub(crate) undated: HashMap<String, String>,
     /// The exports and bundles, which must not be read beside their contents.
     pub(crate) replaced: HashSet<PathBuf>,
+    /// The length of the longest row of an export. A cut row would have no fields.
+    pub(crate) longest_row: usize,
     dir: Option<TempDir>,
 }
 
@@ -257,7 +259,8 @@ impl Unwrapping<'_> {
                 file.write_all("\u{feff}".as_bytes())?;
             }
             self.files.paths.push(lines);
-            export.convert(name, text, BufWriter::with_capacity(256 << 10, &file), options, self.progress)?;
+            let out = BufWriter::with_capacity(256 << 10, &file);
+            export.convert(name, text, out, options, self.progress, &mut self.files.longest_row)?;
             // It shows the zone of the times, and completes the dates that lack a year.
             file.set_modified(path.metadata()?.modified()?)?;
         } else {

@@ -1,17 +1,21 @@
 //! Finds an ordinary log whose newest line comes first, and frames it for the sort. `parse` then reads it like any other.
 
+use std::borrow::Cow;
 use std::io::{self, BufRead};
 
 use super::pieces::{MAX_RECORD, Piece, PieceSink, VerbatimRows, read_line};
+use super::{Export, Rows};
 use crate::base::event::envelope::EnvelopeFields;
 use crate::base::event::time_resolution::{ZoneState, resolve};
 use crate::base::event::{NO_TIME, time};
-use crate::base::lexer::short_text::{lossy_str, split_lines};
+use crate::base::lexer::short_text::split_lines;
 use crate::base::lexer::timestamp::{LineTime, parse_time, parse_time_prefix};
 use crate::base::sorting::SharedSort as _;
 use crate::pipeline::grammar::key_aliases::{KeyRole, role};
-use crate::pipeline::sources::shared::envelope::place::{fields, text_of};
+use crate::pipeline::sources::shared::envelope::catalog::Form;
+use crate::pipeline::sources::shared::envelope::place::fields;
 use crate::pipeline::sources::shared::envelope::sampled_form::SampledForm;
+use crate::pipeline::sources::shared::envelope::text_fields::text_of;
 
 /// The lines that decide the order, and the first of them in which a time is sought.
 const SAMPLE_LINES: usize = 200;
@@ -20,17 +24,9 @@ const LEADING_LINES: usize = 4;
 /// The most fields of a row whose times are compared.
 const MAX_CANDIDATES: usize = 4;
 
-/// A log in reverse order.
-#[derive(Clone, Debug)]
-pub(super) struct NewestFirst {
-    time: TimePlace,
-    /// Set if its rows are envelopes.
-    form: Option<SampledForm>,
-}
-
 /// Where a row has its time.
 #[derive(Clone, Debug)]
-enum TimePlace {
+pub(super) enum TimePlace {
     Start,
     Field(String),
 }
@@ -68,56 +64,47 @@ impl TimePlace {
     }
 }
 
-impl NewestFirst {
-    /// Decides by the first lines.
-    pub(super) fn detect(head: &[u8], named: &EnvelopeFields) -> Option<NewestFirst> {
-        let rows = Vec::from_iter(split_lines(head).take(SAMPLE_LINES));
-        let places = match &named.time {
-            Some(name) => vec![TimePlace::Field(name.clone())],
-            None => rows
-                .iter()
-                .take(LEADING_LINES)
-                .map(|row| TimePlace::all_in(row))
-                .find(|all| !all.is_empty())?,
-        };
-
-        // The sample's form takes longer to find, and most logs do not need it.
-        if !places.iter().any(|place| place.falls_in(&rows) == Some(true)) {
-            return None;
+/// Decides by the first lines.
+pub(super) fn detect(head: &[u8], named: &EnvelopeFields) -> Option<Export> {
+    let rows = Vec::from_iter(split_lines(head).take(SAMPLE_LINES));
+    let places = match &named.time {
+        Some(name) => vec![TimePlace::Field(name.clone())],
+        None => {
+            rows.iter().take(LEADING_LINES).map(|row| TimePlace::all_in(row)).find(|all| !all.is_empty())?
         }
+    };
 
-        let form = SampledForm::infer(&rows, named);
-        let time = match form.as_ref().and_then(|form| form.time.clone()) {
-            Some(name) => TimePlace::Field(name),
-            None => places.into_iter().find(|place| place.falls_in(&rows).is_some())?,
-        };
-        time.falls_in(&rows)?.then_some(NewestFirst { time, form })
+    // The sample's form takes longer to find, and most logs do not need it.
+    if !places.iter().any(|place| place.falls_in(&rows) == Some(true)) {
+        return None;
     }
 
-    /// Reads all lines. One without a time belongs to the line before it.
-    pub(super) fn read(&self, input: &mut dyn BufRead, sink: PieceSink<'_>) -> io::Result<()> {
-        let mut text = Vec::new();
-        let mut time = None;
-        let mut row = Vec::new();
-        while read_line(input, &mut row)? {
-            let own = self.time.read(row.trim_ascii_end());
-            if own.is_some() || text.len() > MAX_RECORD {
-                self.send(&text, time, sink)?;
-                text.clear();
-                time = own;
-            }
-            text.append(&mut row);
-            if !text.ends_with(b"\n") {
-                text.push(b'\n');
-            }
+    let roles = SampledForm::infer(&rows, named);
+    let time = match roles.as_ref().and_then(|roles| roles.time.clone()) {
+        Some(name) => TimePlace::Field(name),
+        None => places.into_iter().find(|place| place.falls_in(&rows).is_some())?,
+    };
+    let mut form = Form::default();
+    form.name = "a log whose newest line is first".to_owned();
+    time.falls_in(&rows)?.then_some(Export { form: Cow::Owned(form), rows: Rows::NewestFirst(time), roles })
+}
+
+/// Reads all lines. One without a time belongs to the line before it.
+pub(super) fn read(input: &mut dyn BufRead, place: &TimePlace, sink: PieceSink<'_>) -> io::Result<()> {
+    let mut text = Vec::new();
+    let mut time = None;
+    let mut row = Vec::new();
+    while read_line(input, &mut row)? {
+        let own = place.read(row.trim_ascii_end());
+        if own.is_some() || text.len() > MAX_RECORD {
+            sink(Piece::Verbatim(VerbatimRows { text: &text, time }))?;
+            text.clear();
+            time = own;
         }
-        self.send(&text, time, sink)
+        text.append(&mut row);
+        if !text.ends_with(b"\n") {
+            text.push(b'\n');
+        }
     }
-
-    fn send(&self, text: &[u8], time: Option<LineTime>, sink: PieceSink<'_>) -> io::Result<()> {
-        let Some(end) = memchr::memchr(b'\n', text) else { return Ok(()) };
-        let first = lossy_str(text[..end].trim_ascii_end());
-        let line = self.form.as_ref().and_then(|form| form.line_of(&first)).unwrap_or_default();
-        sink(Piece::Verbatim(VerbatimRows { text, time, line: &line }))
-    }
+    sink(Piece::Verbatim(VerbatimRows { text: &text, time }))
 }

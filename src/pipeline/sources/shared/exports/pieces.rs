@@ -5,7 +5,8 @@ use std::io::{self, BufRead, Read as _};
 
 use crate::base::lexer::timestamp::LineTime;
 use crate::pipeline::sources::shared::decode::mention_invalid_bytes;
-use crate::pipeline::sources::shared::envelope::fields::Fields;
+use crate::pipeline::sources::shared::envelope::catalog::FORM_MEMBER;
+use crate::pipeline::sources::shared::envelope::fields::{Fields, Value, write_object};
 
 /// Limit on one record. The services' own limits are 1 MiB or less.
 pub(super) const MAX_RECORD: usize = 16 << 20;
@@ -30,12 +31,17 @@ pub(super) struct VerbatimRows<'a> {
     /// With its line ends.
     pub text: &'a [u8],
     pub time: Option<LineTime>,
-    /// The server's line inside the first row, which may show the order of rows with equal times.
-    pub line: &'a str,
 }
 
 /// Receives the pieces. An error ends the reading.
 pub(super) type PieceSink<'a> = &'a mut dyn FnMut(Piece<'_>) -> io::Result<()>;
+
+/// Appends a record as the row that names its form by this key.
+pub(super) fn write_row(key: &str, record: &Fields<'_>, out: &mut Vec<u8>) {
+    let key = Value::text(key);
+    let own = record.iter().filter(|(name, _)| *name != FORM_MEMBER);
+    write_object([(FORM_MEMBER, &key)].into_iter().chain(own), out);
+}
 
 pub(super) fn too_long() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("a record is longer than {} MiB", MAX_RECORD >> 20))

@@ -3,7 +3,9 @@
 use std::borrow::Cow;
 use std::io::{self, BufRead};
 
-use super::pieces::{MAX_RECORD, Piece, PieceSink, decode_text, too_long};
+use serde::{Deserialize, Serialize};
+
+use super::pieces::{MAX_RECORD, Piece, PieceSink, decode_text, too_long, write_row};
 use crate::base::event::Level;
 use crate::base::lexer::csv::{Blanks, RowEnd, RowReader};
 use crate::pipeline::sources::shared::envelope::catalog::{CATALOG, Form};
@@ -50,6 +52,7 @@ pub(super) fn headers(head: &[u8]) -> Vec<(Header, Fields<'static>)> {
         // A log's own line, which may be followed by a table that the server printed.
         let word = line.split(|byte| !byte.is_ascii_alphabetic()).next().unwrap_or_default();
         let has_level = Level::parse(word).is_some()
+            && line.get(word.len()) != Some(&b'_')
             && (word.iter().all(u8::is_ascii_uppercase) || line.get(word.len()) == Some(&b':'));
         if has_level
             || matches!(line, [b'{' | b'[', ..])
@@ -70,19 +73,100 @@ pub(super) fn headers(head: &[u8]) -> Vec<(Header, Fields<'static>)> {
     all
 }
 
-/// A column's name, without the capitals and blanks that a person may have given it.
-pub(super) fn column_name(cell: &str) -> String {
-    let name = unguarded(cell.trim().trim_matches('"'));
-    match name.contains(' ') && name.len() < 50 {
-        true => CATALOG.spelling(name).map_or_else(|| name.to_lowercase().replace(' ', "_"), str::to_owned),
-        false if name.trim_start_matches('@').starts_with(char::is_uppercase) => name.to_lowercase(),
-        false => name.to_owned(),
-    }
+fn column_name(cell: &str) -> String {
+    CATALOG.column_name(unguarded(cell.trim().trim_matches('"')))
 }
 
 /// Removes the quote that keeps a spreadsheet from running a cell as a formula.
 fn unguarded(cell: &str) -> &str {
     cell.strip_prefix('\'').filter(|rest| rest.starts_with(['=', '+', '-', '@', '\t'])).unwrap_or(cell)
+}
+
+/// The columns of a table. A checkpoint saves them.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Columns {
+    /// The [key](Form::key) of its form.
+    form: String,
+    names: Vec<String>,
+    separator: u8,
+    /// A blank follows each separator.
+    is_padded: bool,
+    ends_in_line: bool,
+}
+
+/// A line of a table that is read as it grows.
+#[derive(Debug, PartialEq)]
+pub(crate) enum TableLine {
+    /// A record, as the row that an export would have.
+    Row(Vec<u8>),
+    /// The header, or empty cells.
+    NoRecord,
+    /// Its last cell goes on in the next line.
+    OpenCell,
+    Other,
+}
+
+impl Columns {
+    /// Reads a table up to the end of its header.
+    pub(super) fn read(input: &mut dyn BufRead, header: Header, form: &Form) -> io::Result<Columns> {
+        input.read_exact(&mut vec![0; header.offset])?;
+        let mut rows = RowReader::new(header.separator, Blanks::Keep);
+        let (first, _) = read_row(input, &mut rows)?.unwrap_or_default();
+        let mut names = Vec::from_iter(first.iter().map(|name| column_name(name)));
+        names.truncate(names.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1));
+        Ok(Columns {
+            form: form.key().into_owned(),
+            separator: header.separator,
+            is_padded: first.iter().skip(1).any(|name| name.starts_with(' ')),
+            ends_in_line: names
+                .last()
+                .is_some_and(|last| form.layout.names(Part::Line).any(|name| name == last)),
+            names,
+        })
+    }
+
+    pub(crate) fn reader(&self) -> RowReader {
+        RowReader::new(self.separator, if self.is_padded { Blanks::SkipFirst } else { Blanks::Keep })
+    }
+
+    /// Frames a single line.
+    pub(crate) fn frame(&self, mut line: &[u8], reader: &mut RowReader) -> TableLine {
+        let (Some(form), Ok(row)) = (CATALOG.form(&self.form), read_row(&mut line, reader)) else {
+            return TableLine::Other;
+        };
+        let Some((mut cells, is_whole)) = row else { return TableLine::NoRecord };
+        match self.to_piece(&mut cells, is_whole, form) {
+            None => TableLine::NoRecord,
+            Some(Piece::Record(fields)) => {
+                let mut row = Vec::new();
+                write_row(&self.form, &fields, &mut row);
+                TableLine::Row(row)
+            }
+            Some(_) if is_whole => TableLine::Other,
+            Some(_) => TableLine::OpenCell,
+        }
+    }
+
+    fn to_piece<'a>(
+        &'a self,
+        cells: &'a mut Vec<Cow<'_, str>>,
+        is_whole: bool,
+        form: &Form,
+    ) -> Option<Piece<'a>> {
+        let names = &self.names;
+        let is_blank = |cells: &[Cow<'_, str>]| cells.iter().all(|cell| cell.trim().is_empty());
+        // Joined files repeat the header.
+        if is_blank(cells) || is_header(cells, names) || *cells == ["```"] {
+            return None;
+        }
+        // A program that writes CSV by hand may not quote its messages.
+        if self.ends_in_line && cells.get(names.len()..).is_some_and(|more| !is_blank(more)) {
+            let line = cells.split_off(names.len() - 1).join(&char::from(self.separator).to_string());
+            cells.push(line.into());
+        }
+        let is_valid = is_whole && cells.get(names.len()..).is_some_and(is_blank);
+        Some(if is_valid { Piece::Record(to_fields(names, cells, form)) } else { Piece::Damaged })
+    }
 }
 
 /// Reads all rows.
@@ -92,32 +176,10 @@ pub(super) fn read(
     form: &Form,
     sink: PieceSink<'_>,
 ) -> io::Result<()> {
-    input.read_exact(&mut vec![0; header.offset])?;
-    let mut rows = RowReader::new(header.separator, Blanks::Keep);
-    let (first, _) = read_row(input, &mut rows)?.unwrap_or_default();
-    let mut names = Vec::from_iter(first.iter().map(|name| column_name(name)));
-    names.truncate(names.iter().rposition(|name| !name.is_empty()).map_or(0, |last| last + 1));
-    if first.iter().skip(1).any(|name| name.starts_with(' ')) {
-        rows.blanks = Blanks::SkipFirst;
-    }
-    let ends_in_line =
-        names.last().is_some_and(|last| form.layout.names(Part::Line).any(|name| name == last));
+    let columns = Columns::read(input, header, form)?;
+    let mut rows = columns.reader();
     while let Some((mut cells, is_whole)) = read_row(input, &mut rows)? {
-        let is_blank = |cells: &[Cow<'_, str>]| cells.iter().all(|cell| cell.trim().is_empty());
-        // Joined files repeat the header.
-        if is_blank(&cells) || is_header(&cells, &names) || cells == ["```"] {
-            continue;
-        }
-        // A program that writes CSV by hand may not quote its messages.
-        if ends_in_line && cells.get(names.len()..).is_some_and(|more| !is_blank(more)) {
-            let line = cells.split_off(names.len() - 1).join(&char::from(header.separator).to_string());
-            cells.push(line.into());
-        }
-        if !is_whole || !cells.get(names.len()..).is_some_and(is_blank) {
-            sink(Piece::Damaged)?;
-            continue;
-        }
-        sink(Piece::Record(to_fields(&names, &cells, form)))?;
+        columns.to_piece(&mut cells, is_whole, form).map_or(Ok(()), &mut *sink)?;
     }
     Ok(())
 }

@@ -2,19 +2,24 @@ use proptest::prelude::*;
 use serde_json::json;
 
 use super::*;
-use crate::pipeline::sources::shared::decode::UnwrappedPrefix;
+use crate::pipeline::sources::shared::envelope::unwrapper::Unwrapper;
 
 /// The original lines, and whether the export was whole.
 fn lines(text: &str) -> (Vec<String>, bool) {
     let mut out = Vec::new();
-    let result = Export::detect(text.as_bytes(), &ExportOptions::default()).unwrap().convert(
+    let export = Export::detect(text.as_bytes(), &ExportOptions::default()).unwrap();
+    let roles = export.roles.clone().unwrap();
+    let result = export.convert(
         "x",
         text.as_bytes(),
         &mut out,
         ExportOptions::default(),
         &Progress::default(),
+        &mut 0,
     );
-    let strip = |line: &str| String::from_utf8(UnwrappedPrefix::strip(line.as_bytes()).to_vec()).unwrap();
+    let strip = |row: &str| {
+        roles.open(row, &mut Unwrapper::default()).as_ref().map_or(row, |opened| opened.line()).to_owned()
+    };
     (String::from_utf8(out).unwrap().lines().map(strip).collect(), result.is_ok())
 }
 

@@ -2,17 +2,16 @@
 
 use std::borrow::Cow;
 
-use super::pieces::Piece;
-use super::{Export, ExportOptions, Rows, is_own_record, tables};
+use super::pieces::{Piece, write_row};
+use super::{Export, Rows, is_own_record, tables};
 use crate::base::event::envelope::EnvelopeFields;
 use crate::base::lexer::json;
 use crate::base::lexer::json_nesting::{ByteRole, Nesting};
 use crate::base::lexer::timestamp::{parse_time, parse_time_prefix};
 use crate::pipeline::sources::shared::envelope::catalog::{CATALOG, Form};
-use crate::pipeline::sources::shared::envelope::fields::{Fields, Value};
+use crate::pipeline::sources::shared::envelope::fields::Fields;
 use crate::pipeline::sources::shared::envelope::layout::Part;
 use crate::pipeline::sources::shared::envelope::parts::Parts;
-use crate::pipeline::sources::shared::envelope::sample::{find_fields, find_writers};
 
 const SAMPLE_RECORDS: usize = 200;
 
@@ -23,19 +22,24 @@ const MAX_LISTS: usize = 8;
 const MAX_COLUMNS: usize = 64;
 
 /// The first records of an export.
-struct Sample {
+pub(super) struct Sample {
     records: Vec<Fields<'static>>,
+    /// The same, as `parse` gets them.
+    pub rows: Vec<Vec<u8>>,
     /// The lines and documents that are none.
     others: usize,
 }
 
 impl Sample {
-    fn take(export: &Export, mut head: &[u8]) -> Sample {
-        let mut sample = Sample { records: Vec::new(), others: 0 };
+    pub fn take(export: &Export, mut head: &[u8]) -> Sample {
+        let mut sample = Sample { records: Vec::new(), rows: Vec::new(), others: 0 };
         drop(export.read(&mut head, &mut |piece| {
             match piece {
                 Piece::Record(fields) => {
-                    sample.records.push(Parts::open(fields, &export.form.layout).fields.into_owned())
+                    let mut row = Vec::new();
+                    write_row(&export.form.key(), &fields, &mut row);
+                    sample.rows.push(row);
+                    sample.records.push(fields.into_owned());
                 }
                 Piece::Stray(_) | Piece::Verbatim(_) | Piece::Damaged => sample.others += 1,
                 Piece::Summary(_) => {}
@@ -62,53 +66,17 @@ impl Sample {
         self.records.iter().any(|record| form.layout.names(part).any(|name| record.get(name).is_some()))
     }
 
-    fn find_fields(&self) -> EnvelopeFields {
-        find_fields(&Vec::from_iter(self.to_json().iter().map(String::as_bytes)))
+    fn has_time(&self, form: &Form) -> bool {
+        self.has(form, Part::Time)
+            || self
+                .records
+                .iter()
+                .any(|record| Parts::open(record.clone(), &form.layout).take_time().is_some())
     }
-
-    fn find_writers(&self, form: &Form) -> Vec<String> {
-        let is_used = |name: &&str| self.records.iter().any(|record| record.get(name).is_some());
-        let Some(line) = form.layout.names(Part::Line).find(is_used) else { return Vec::new() };
-        find_writers(&Vec::from_iter(self.to_json().iter().map(String::as_bytes)), line)
-    }
-
-    fn to_json(&self) -> Vec<String> {
-        self.records.iter().map(|record| Value::Object(record.clone()).to_string()).collect()
-    }
-}
-
-/// The user's names as an export's records spell them. A column may be named as its header shows it.
-fn names_in(export: &Export, options: &ExportOptions) -> EnvelopeFields {
-    let EnvelopeFields { line, time, level, server } = &options.named;
-    let spell = |name: &String| if export.form.table { tables::column_name(name) } else { name.clone() };
-    let [line, time, level, server] = [line, time, level, server].map(|name| name.as_ref().map(spell));
-    EnvelopeFields { line, time, level, server }
-}
-
-/// Adds the user's names to a listed form, and for each part that the records lack, the field that has its content.
-pub(super) fn complete(mut export: Export, head: &[u8], options: &ExportOptions) -> Export {
-    let sample = Sample::take(&export, head);
-    let named = names_in(&export, options);
-    named.warn_of_missing("an export", |name| sample.records.iter().any(|record| record.get(name).is_some()));
-    let lacks = |part| !sample.has(&export.form, part);
-    let mut found = EnvelopeFields::default();
-    if lacks(Part::Line) || lacks(Part::Time) || lacks(Part::Level) && export.form.table {
-        found = sample.find_fields();
-        found.line.take_if(|_| !lacks(Part::Line));
-        found.time.take_if(|_| !lacks(Part::Time));
-        found.level.take_if(|_| !lacks(Part::Level));
-    }
-
-    for names in [&found, &named] {
-        if *names != EnvelopeFields::default() {
-            export.form.to_mut().layout.prefer(names);
-        }
-    }
-    export
 }
 
 /// Finds a table or a list of records that has log lines, or times and messages.
-pub(super) fn detect(head: &[u8], options: &ExportOptions) -> Option<Export> {
+pub(super) fn detect(head: &[u8], named: &EnvelopeFields) -> Option<Export> {
     let candidates = if head.trim_ascii_start().starts_with(b"{") { documents(head) } else { tables(head) };
     let mut logs = Vec::new();
     for mut export in candidates {
@@ -117,19 +85,15 @@ pub(super) fn detect(head: &[u8], options: &ExportOptions) -> Option<Export> {
             continue;
         }
 
-        let found = sample.find_fields();
-        let has_line = found.line.is_some() || options.named.line.is_some();
-        let named = names_in(&export, options);
-        let form = export.form.to_mut();
-        form.layout.prefer(&found);
-        form.layout.prefer(&named);
-        form.layout.add_writers(sample.find_writers(form));
-        form.layout.is_inferred = true;
-        let has_time = sample.has(form, Part::Time);
-        let has_text = has_line || sample.has(form, Part::Line);
-        let is_log = match form.table {
-            true => has_time && (has_text || sample.has(form, Part::Level)) || options.named.line.is_some(),
-            false => has_line || has_time && has_text,
+        export.decide_roles(&sample, named);
+        let form = &export.form;
+        let has_line =
+            export.roles.as_ref().is_some_and(|roles| !roles.lines.is_empty() && !roles.is_guessed);
+        let has_text = sample.has(form, Part::Line);
+        let is_log = if form.table {
+            sample.has_time(form) && (has_text || sample.has(form, Part::Level)) || named.line.is_some()
+        } else {
+            has_line || has_text && sample.has_time(form)
         };
         logs.extend(is_log.then_some((sample.records.len(), export)));
     }
@@ -148,11 +112,7 @@ fn tables(head: &[u8]) -> Vec<Export> {
             && names.iter().all(|(name, _)| is_name(name))
             && !splits_time
             && !header.is_padded(head))
-        .then(|| {
-            let mut form = Form::named("a table");
-            form.table = true;
-            Export { form: Cow::Owned(form), rows: Rows::Table(header) }
-        })
+        .then(|| Export::listed(&CATALOG.unlisted_table, Some(header)))
     };
     tables::headers(head).into_iter().filter_map(to_export).collect()
 }
@@ -165,9 +125,15 @@ fn documents(head: &[u8]) -> Vec<Export> {
         if list.has_rows {
             form.columns = (1..=MAX_COLUMNS).map(|number| format!("column_{number}")).collect();
         }
-        Export { form: Cow::Owned(form), rows: Rows::OfForm }
+        Export { form: Cow::Owned(form), rows: Rows::OfForm, roles: None }
     };
     let head = head.trim_ascii_start();
+    // `parse` joins indented records only if each starts a line.
+    if json::members(head, |_| {})
+        .is_some_and(|end| head[..end].contains(&b'\n') && head[end..].starts_with(b" {"))
+    {
+        return vec![to_export(RecordList { path: String::new(), has_rows: false, servers: Vec::new() })];
+    }
     if is_own_record(head) || is_timed_line(head) {
         return Vec::new();
     }

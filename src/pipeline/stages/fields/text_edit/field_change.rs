@@ -107,8 +107,6 @@ pub(super) struct FieldChange {
     /// For a number without a name: how many equal ones precede it in the record, and how many the record has.
     pub equal_numbers: (usize, usize),
     pub findings: Findings,
-    /// The field as the event had it.
-    pair: RecordField,
 }
 
 impl FieldChange {
@@ -131,7 +129,6 @@ impl FieldChange {
             context: None,
             equal_numbers: (0, 1),
             findings: Findings::default(),
-            pair: RecordField { key, value },
         }
     }
 
@@ -139,17 +136,18 @@ impl FieldChange {
     pub fn of_pair(batch: &mut Batch, row: usize, pair: RecordField, new: Cell) -> FieldChange {
         let converted = batch.converted_text(pair.key).map(Cell::Text);
         let value = converted.or_else(|| written_object(&batch.text, pair)).unwrap_or(pair.value);
-        let is_beside_line = has_envelope(batch, row);
-
         let mut change = FieldChange::new(batch, pair.key, value, new, Evidence::Position);
-        change.pair = pair;
-        change.is_of_line = !is_beside_line;
+        if !has_envelope(batch, row) {
+            return change;
+        }
+
+        let record = &batch.rows[row];
+        let envelope = batch.origin(record).envelope.as_bytes();
+        let is_member = json::get_path(envelope, batch.text.stored(change.name)) != Value::Missing;
+        change.is_of_line = !is_member && batch.origin(record).is_unwrapped();
         // An object of the envelope no longer shows its name once a stage has edited it.
-        if is_beside_line && change.evidence == Evidence::Position {
-            let envelope = batch.origin(&batch.rows[row]).envelope.as_bytes();
-            if json::get_path(envelope, batch.text.stored(change.name)) != Value::Missing {
-                change.evidence = Evidence::Name;
-            }
+        if is_member && change.evidence == Evidence::Position {
+            change.evidence = Evidence::Name;
         }
         change
     }
@@ -157,11 +155,6 @@ impl FieldChange {
     /// Whether the old value is an object or a list.
     pub fn is_of_object(&self, batch: &Batch) -> bool {
         matches!(batch.cell_value(self.old), Value::Json([b'{' | b'[', ..]))
-    }
-
-    /// Whether this is the change of a field, or of its copy under another name.
-    pub fn is_of(&self, pair: RecordField) -> bool {
-        pair.value == self.pair.value && (self.source.is_some() || pair.key == self.pair.key)
     }
 
     /// Whether `raw` has the value in a spelling that the search does not know.

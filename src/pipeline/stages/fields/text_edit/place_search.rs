@@ -58,8 +58,8 @@ struct Occurrence {
 /// The search for the changes of one event.
 #[derive(Default)]
 pub(super) struct PlaceSearch {
-    /// The line that the fields were parsed from, before any edit; `None` if it is unknown.
-    pub line: Option<Span>,
+    /// The line that the fields were parsed from, before any edit.
+    pub line: Span,
     row: usize,
     /// The hash of each change's name, and its index; sorted.
     names: Vec<(u32, usize)>,
@@ -154,10 +154,11 @@ impl PlaceSearch {
             return;
         }
 
+        let is_unwrapped = batch.origin(&batch.rows[self.row]).is_unwrapped();
         layers.for_each_layer(stored, text.is_escaped(), |layer, to_stored| {
             visit_named(batch, layer, names, changes, |change, at, name, separator| {
                 let is_searched = change.evidence != Evidence::Message || role == TextRole::Raw;
-                if !is_searched || !is_named_alike(batch, change.naming, layer, &name) {
+                if !is_searched || !is_named_alike(is_unwrapped, change.naming, layer, &name) {
                     return false;
                 }
 
@@ -203,14 +204,13 @@ impl PlaceSearch {
     /// Forgets the pairs and words from `first` on that are inside a field which is no copy of the line.
     fn spare_other_texts(&mut self, batch: &Batch, text: Span, first: usize, changes: &[FieldChange]) {
         let is_doubtful = |place: &Place| place.form != PlaceForm::Member && !is_own(text, place, changes);
-        let Some(line) = self.line else { return };
         if !self.places[first..].iter().any(is_doubtful) {
             return;
         }
 
         let mut scratch = Vec::new();
         let line =
-            batch.text.plain(line, &mut scratch).split(|byte| *byte == b'\n').next().unwrap_or_default();
+            batch.text.plain(self.line, &mut scratch).split(|byte| *byte == b'\n').next().unwrap_or_default();
 
         let mut spared = Vec::new();
         for pair in batch.record_fields(&batch.rows[self.row]) {
@@ -409,13 +409,13 @@ fn is_within(ranges: &[Range<usize>], range: &Range<usize>) -> bool {
 }
 
 /// Whether a text writes a name as the field's own text does.
-fn is_named_alike(batch: &Batch, naming: Naming, text: &[u8], name: &Range<usize>) -> bool {
+fn is_named_alike(is_unwrapped: bool, naming: Naming, text: &[u8], name: &Range<usize>) -> bool {
     let is_member = matches!(text[name.start], b'"' | b'\'');
     let before = text[..name.start].last().copied();
     let is_in_query = matches!(before, Some(b'?' | b'&'));
     match naming {
         // A shipper's member stands for an equal pair of its line too.
-        Naming::Member => is_member || !batch.inner_lines.is_empty() && !is_in_query,
+        Naming::Member => is_member || is_unwrapped && !is_in_query,
         Naming::Pair { after } => !is_member && (!is_in_query || before == Some(after)),
         Naming::Unknown => !is_in_query,
     }

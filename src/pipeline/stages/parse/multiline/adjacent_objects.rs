@@ -12,7 +12,7 @@ use crate::base::event::{Levels, Row, RowFlags, json};
 const MAX_OBJECTS: usize = 1024;
 
 /// Distance between the objects' key indexes, which leaves room for the events that later stages derive from each.
-const INDEX_STEP: u32 = 1 << 20;
+pub(super) const INDEX_STEP: u32 = 1 << 20;
 
 impl MultilineBatch<'_> {
     /// Emits an event for each object. Returns `false` unless the line consists of two or more objects.

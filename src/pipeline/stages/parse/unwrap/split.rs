@@ -1,152 +1,169 @@
-//! Narrows the rows that are envelopes to their lines. Each gets an origin of its own, which holds the envelope.
+//! Narrows the rows that are envelopes to their lines. Each gets an origin that holds the rest of its envelope.
 
 use std::hash::BuildHasher as _;
 use std::sync::Arc;
 
 use rustc_hash::{FxBuildHasher, FxHashMap};
 
-use super::{UnwrapState, decide, decision_of};
-use crate::base::event::envelope::EnvelopeFields;
-use crate::base::event::{
-    Batch, Identity, Level, Origin, OutputStream, SharedOrigin, Span, Wrapping, escape,
-};
+use super::super::Parse;
+use super::super::state::ParseState;
+use super::{Unwrap, decide, decision_of};
+use crate::base::event::envelope::{EnvelopeMarks, LevelClaim};
+use crate::base::event::time_resolution::{DefaultZone, set_time};
+use crate::base::event::{Batch, Identity, NO_TIME, Nanos, Origin, Row, SharedOrigin, Span, Wrapping};
 use crate::base::lexer::short_text::lossy_str;
-use crate::pipeline::grammar::formats::own_level;
-use crate::pipeline::sources::shared::envelope::place::LinePlace;
-use crate::pipeline::sources::shared::envelope::sampled_form::SampledForm;
+use crate::pipeline::sources::shared::envelope::sampled_form::{OpenedRow, SampledForm};
+use crate::pipeline::sources::shared::envelope::stored_event::Provenance;
+use crate::pipeline::sources::shared::envelope::text_header::is_title;
 use crate::pipeline::sources::shared::envelope::unwrapper::{OriginNames, Unwrapper};
+use crate::pipeline::sources::shared::exports::TableLine;
 
 /// Leaves room in a batch for the origins that later stages add.
 const MAX_ORIGINS: usize = 60_000;
 
+/// Limit on the servers that are known to have counts. The events of further ones are recognised by their ids.
+const MAX_COUNTED_SERVERS: usize = 10_000;
+
 /// Narrows the rows of a batch, after it has added them to the open samples.
-pub(in super::super) fn split(state: &mut UnwrapState, batch: &mut Batch, named: &EnvelopeFields) {
+pub(in super::super) fn split(parse: &Parse, unwrap: &Unwrap, state: &mut ParseState, batch: &mut Batch) {
     // A container's log is no shipper's output.
-    let is_automatic = *named == EnvelopeFields::default();
-    if is_automatic && batch.partition.identity == Identity::Container {
+    if unwrap.is_automatic() && batch.partition.identity == Identity::Container {
         return;
     }
 
-    let scopes = decide(state, batch, named);
-    if state.0.iter().all(|decision| decision.form.is_none()) {
+    let scopes = decide(&mut state.unwrap, batch, unwrap);
+    if state.unwrap.decisions.iter().all(|decision| decision.form.is_none()) {
         return;
     }
-    // Records that lack only their time need only one parse.
-    if let Some(form) = state.only_form(batch).filter(|form| form.lone_time_field().is_some()) {
-        batch.inner_lines.layout = Some(form.description.clone());
+    let given = parse.date_order.unwrap_or(batch.date_orders);
+    let orders = &mut state.envelope_clock.date_orders;
+    *orders = orders.common(given).unwrap_or(given);
+
+    // Records that lack only their time get it after their one parse.
+    if let Some(form) = state.unwrap.only_form(batch).filter(|form| form.lone_time_field().is_some()) {
+        batch.layout = Some(form.describe());
         return;
     }
 
-    let mut splitter = Splitter::default();
+    let mut splitter = Splitter { zone: parse.zone, ..Splitter::default() };
+    splitter.unwrapper.scale = state.envelope_scale;
+    let mut row = Vec::new();
+    let mut readers = FxHashMap::default();
     for at in 0..batch.rows.len() {
-        let Some(index) = decision_of(state, &scopes, batch, &batch.rows[at]) else { continue };
-        let decision = &mut state.0[usize::from(index)];
-        let Some(form) = &decision.form else { continue };
+        let Some(index) = decision_of(&mut state.unwrap, &scopes, batch, &batch.rows[at]) else { continue };
+        let Some(form) = state.unwrap.decisions[usize::from(index)].form.clone() else { continue };
         if batch.origins.len() >= MAX_ORIGINS {
             break;
         }
 
-        batch.inner_lines.layout.get_or_insert_with(|| form.description.clone());
-        let server = splitter.split_row(batch, at, form, index);
-        if form.lines != [LinePlace::AfterHeader] {
-            continue;
+        batch.layout.get_or_insert_with(|| form.describe());
+        row.clear();
+        row.extend_from_slice(batch.text.plain(batch.rows[at].raw, &mut Vec::new()));
+        if let Some(table) = &state.unwrap.decisions[usize::from(index)].table {
+            match table.frame(&row, readers.entry(index).or_insert_with(|| table.reader())) {
+                TableLine::Row(framed) => row = framed,
+                TableLine::NoRecord => set_line(batch, at, Span::EMPTY),
+                TableLine::OpenCell | TableLine::Other => batch.counts.misframed += 1,
+            }
         }
-        if server.is_some() {
-            Arc::make_mut(decision).last_server = server;
-        } else if let Some(last) = &decision.last_server {
-            set_origin(batch, at, last.clone());
-        }
+        splitter.split_row(state, batch, at, &lossy_str(&row), &form);
     }
-}
-
-/// The innermost line of a row, with what its envelopes say about it.
-struct InnerLine {
-    text: Option<Span>,
-    server: Arc<SharedOrigin>,
-    stream: OutputStream,
-    level: Option<Level>,
-    writer: u64,
+    state.envelope_scale = splitter.unwrapper.scale;
 }
 
 /// The state for one batch.
 #[derive(Default)]
 struct Splitter {
+    zone: Option<DefaultZone>,
     unwrapper: Unwrapper,
-    /// The origins that envelopes have named, by the address of the enclosing origin and a hash of the names.
-    servers: FxHashMap<(usize, u64), Arc<SharedOrigin>>,
-    /// The index of the previous row's origin, if that row was narrowed.
-    previous: Option<u16>,
+    /// The origins that envelopes have named, by the index of the enclosing origin and a hash of the names.
+    servers: FxHashMap<(u16, u64), Arc<SharedOrigin>>,
 }
 
 impl Splitter {
-    /// Returns the row's server if it was narrowed.
     fn split_row(
         &mut self,
+        state: &mut ParseState,
         batch: &mut Batch,
         at: usize,
-        form: &SampledForm,
-        layout: u16,
-    ) -> Option<Arc<SharedOrigin>> {
-        let row = batch.rows[at];
-        let envelope = lossy_str(batch.text.plain(row.raw, &mut Vec::new())).into_owned();
-        let previous = self.previous.take();
-
-        let own = batch.origins[usize::from(row.origin)].clone();
-        let InnerLine { text, server, stream, level, writer } = self.find(batch, &envelope, form, &own)?;
-        let before = previous.map(|origin| batch.origins[usize::from(origin)].envelope.as_str());
-        let Some(text) = text.filter(|text| !would_vanish(form, &envelope, batch.text.stored(*text), before))
-        else {
-            if text.is_some() || form.listed.is_some() {
-                set_origin(batch, at, server);
-            }
-            return None;
-        };
-
-        let wrapping = Some(Wrapping::Inferred { layout, writer: writer as u32, stream, level });
-        set_origin(batch, at, Arc::new(SharedOrigin { envelope, wrapping, ..SharedOrigin::clone(&server) }));
-        batch.rows[at].raw = text;
-        batch.rows[at].message = text;
-        self.previous = Some(batch.rows[at].origin);
-        Some(server)
-    }
-
-    /// Unwraps a text and the envelopes within it. The first form that finds a server or a stream decides that.
-    fn find(
-        &mut self,
-        batch: &mut Batch,
         row: &str,
         form: &SampledForm,
-        own: &Arc<SharedOrigin>,
-    ) -> Option<InnerLine> {
-        let found = form.unwrap(row, &mut self.unwrapper)?;
-        let is_named = found.origin.deployment.is_some()
-            && (own.origin.deployment.is_none() || form.named.server.is_some());
-        let server = if is_named { self.server_of(&found.origin, own) } else { own.clone() };
+    ) {
+        let with_headers = form.listed_form().filter(|listed| listed.text.is_some());
+        let Some(opened) = form.open(row, &mut self.unwrapper) else {
+            // A line without a header belongs to the last one.
+            match (with_headers, state.unwrap.last_header.clone()) {
+                (Some(_), Some((origin, time))) => lend(batch, at, origin, time),
+                (Some(listed), None) if is_title(listed, row) => set_line(batch, at, Span::EMPTY),
+                _ => {}
+            }
+            return;
+        };
 
-        if let Some((line, form)) = found.line.as_ref().zip(form.inner.as_ref())
-            && let Some(inner @ InnerLine { text: Some(_), .. }) = self.find(batch, line, form, &server)
-        {
-            let stream = if found.stream == OutputStream::None { inner.stream } else { found.stream };
-            return Some(InnerLine {
-                stream,
-                level: inner.level.or(found.level),
-                writer: found.writer.rotate_left(1) ^ inner.writer,
-                ..inner
-            });
+        let is_utc = form.listed_form().is_some_and(|listed| listed.utc);
+        let zone = if is_utc { Some(DefaultZone::Fixed(0)) } else { self.zone };
+        let mut clock = Row { engine_time: NO_TIME, timestamp: NO_TIME, ..Row::default() };
+        set_time(batch, &mut clock, opened.time, &mut state.envelope_clock, zone);
+        let time = clock.timestamp;
+
+        let origin = if form.listed.is_some() && is_counted(state, form, &opened) {
+            let mut line = Vec::new();
+            opened.write_as_export(time, &mut line);
+            let line = batch.text.push(&line);
+            set_line(batch, at, line);
+            let wrapping = Some(Wrapping::Envelope(EnvelopeMarks::default()));
+            SharedOrigin { wrapping, ..SharedOrigin::clone(batch.origin(&batch.rows[at])) }
+        } else {
+            // `extract` reads an error only in a record that has a message.
+            let is_bare_error =
+                opened.line().trim().is_empty() && opened.parts.fields.member("error").is_some();
+            let line = if is_bare_error { r#"{"message":""}"# } else { opened.line() };
+            let line = batch.text.push(line.trim_start_matches(['\r', '\n']).as_bytes());
+            set_line(batch, at, line);
+
+            let found = &opened.found;
+            let marks = EnvelopeMarks {
+                // Each stream is a writer.
+                writer: (found.writer ^ found.stream as u64) as u32,
+                stream: found.stream,
+                level: found.level,
+                claim: found.level.map_or(LevelClaim::Fallback, |level| form.claim_of(level)),
+                named_time: (form.named.time.is_some() && time != NO_TIME).then_some(time),
+                has_borrowed_time: form.layout().is_inferred && batch.rows[at].engine_time == NO_TIME,
+            };
+            let server = SharedOrigin::clone(&self.server_of(&found.origin, batch, at, form));
+            SharedOrigin {
+                envelope: opened.into_envelope(),
+                wrapping: Some(Wrapping::Envelope(marks)),
+                ..server
+            }
+        };
+
+        let origin = Arc::new(origin);
+        if with_headers.is_some() {
+            state.unwrap.last_header = Some((origin.clone(), time));
         }
-        Some(InnerLine {
-            text: found.line.map(|line| store_line(batch, line.as_bytes())),
-            server,
-            stream: found.stream,
-            level: found.level,
-            writer: found.writer,
-        })
+        lend(batch, at, origin, time);
     }
 
-    fn server_of(&mut self, names: &OriginNames<'_>, own: &Arc<SharedOrigin>) -> Arc<SharedOrigin> {
+    /// A server that a prefix or a container names outranks the envelope's, unless the user has chosen that.
+    fn server_of(
+        &mut self,
+        names: &OriginNames<'_>,
+        batch: &Batch,
+        at: usize,
+        form: &SampledForm,
+    ) -> Arc<SharedOrigin> {
+        let index = batch.rows[at].origin;
+        let own = &batch.origins[usize::from(index)];
+        let has_server = own.origin.deployment.is_some() && (index != 0 || own.origin.container.is_some());
+        if names.deployment.is_none() || has_server && form.named.server.is_none() {
+            return own.clone();
+        }
+
         let [deployment, template, container] =
             [&names.deployment, &names.template, &names.container].map(|name| name.as_deref());
-        let key = (Arc::as_ptr(own).addr(), FxBuildHasher.hash_one(names));
+        let key = (index, FxBuildHasher.hash_one(names));
         if let Some(known) = self.servers.get(&key)
             && known.origin.deployment.as_deref() == deployment
             && known.origin.container.as_deref() == container
@@ -160,35 +177,51 @@ impl Splitter {
             container: container.map(str::to_owned),
             ..own.origin.clone()
         });
-        self.servers.entry(key).or_insert(server.clone());
+        self.servers.insert(key, server.clone());
         server
     }
 }
 
-fn set_origin(batch: &mut Batch, at: usize, origin: Arc<SharedOrigin>) {
-    batch.rows[at].origin = batch.origins.len() as u16;
-    batch.origins.push(origin);
-}
-
-/// A text of several lines is escaped, so that the joiner takes it for one row.
-fn store_line(batch: &mut Batch, line: &[u8]) -> Span {
-    if memchr::memchr(b'\n', line).is_none() {
-        return batch.text.push(line);
-    }
-    let mut escaped = Vec::new();
-    escape::escape_into(line, &mut escaped);
-    batch.text.push(&escaped).escaped(true)
-}
-
-/// Whether a row is only a prefix, which is more serious than the previous one. The joiner sees no fields in a prefix, and
-/// would take the row for a blank line.
-fn would_vanish(form: &SampledForm, envelope: &str, line: &[u8], before: Option<&str>) -> bool {
-    if !line.trim_ascii().is_empty() || envelope.starts_with('{') {
-        return false;
+/// Whether one of mcpp's sinks has stored a row after `extract`.
+fn is_counted(state: &mut ParseState, form: &SampledForm, row: &OpenedRow<'_>) -> bool {
+    let server = row.found.origin.deployment.as_deref().unwrap_or_default();
+    let later = &mut state.unwrap.counted;
+    let mut has_counts = form.counted.contains(server) || later.contains(server);
+    if !has_counts && row.parts.has_counts() {
+        has_counts = true;
+        if later.len() < MAX_COUNTED_SERVERS {
+            Arc::make_mut(later).insert(server.to_owned());
+        }
     }
 
-    let level_of = |text: &str| Some(own_level(text.as_bytes())?.0);
-    level_of(envelope).is_some_and(|level| {
-        form.is_serious(level) && !form.has_level_in_line(envelope) && before.and_then(level_of) < Some(level)
-    })
+    match row.provenance() {
+        Provenance::Foreign => false,
+        Provenance::Unknown => has_counts,
+        Provenance::OwnId => !form.counted.is_empty() || !later.is_empty(),
+        Provenance::OwnEvent => true,
+    }
+}
+
+fn set_line(batch: &mut Batch, at: usize, line: Span) {
+    batch.rows[at].raw = line;
+    batch.rows[at].message = line;
+}
+
+/// Gives a row the origin and the time of an envelope. That time acts like a container engine's, unless the row has one.
+fn lend(batch: &mut Batch, at: usize, origin: Arc<SharedOrigin>, time: Nanos) {
+    let is_last = batch.origins.last().is_some_and(|last| {
+        last.wrapping == origin.wrapping && last.envelope == origin.envelope && last.origin == origin.origin
+    });
+    if !is_last {
+        batch.origins.push(origin);
+    }
+
+    let row = &mut batch.rows[at];
+    row.origin = batch.origins.len() as u16 - 1;
+    if time != NO_TIME {
+        row.timestamp = time;
+    }
+    if row.engine_time == NO_TIME {
+        row.engine_time = time;
+    }
 }

@@ -91,7 +91,7 @@ impl<'a> Margins<'a> {
     /// Whether the lines name their servers. The first lines of each decide the layout of its records, and may be anywhere.
     fn has_layout_per_server(&self) -> bool {
         let Framing::Lines(layout) = self.planner.format.framing else { return false };
-        !matches!(layout.naming, PrefixNaming::None | PrefixNaming::Unwrapped)
+        layout.naming != PrefixNaming::None
     }
 
     /// Whether both ends of a plain log are on the same side of the period.

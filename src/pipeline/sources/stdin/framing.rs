@@ -1,4 +1,4 @@
-//! Unwraps a log service's export on its way from standard input to the source.
+//! Frames a log service's export on its way from standard input to the source.
 
 use std::io::{self, BufWriter, Read, Write};
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use crate::base::telemetry::Progress;
 use crate::pipeline::sources::shared::ExportOptions;
 use crate::pipeline::sources::shared::exports::Export;
 
-/// Returns the export's lines, which a detached thread writes.
+/// Returns the export's rows, which a detached thread writes.
 pub(super) fn spawn(
     export: Export,
     options: ExportOptions,
@@ -20,7 +20,9 @@ pub(super) fn spawn(
     let (sender, receiver) = sync_channel(READ_AHEAD);
     std::thread::Builder::new().name("stdin-export".to_owned()).spawn(move || {
         let out = BufWriter::with_capacity(READ_BYTES, PieceWriter(&sender));
-        drop(sender.send(export.convert("stdin", input, out, options, &progress).map(|()| Vec::new())));
+        drop(
+            sender.send(export.convert("stdin", input, out, options, &progress, &mut 0).map(|()| Vec::new())),
+        );
     })?;
     Ok(receiver)
 }

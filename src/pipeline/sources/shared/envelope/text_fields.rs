@@ -1,0 +1,100 @@
+//! Gives a row of text named values: those of a JSON or logfmt record, or of the prefix before a line.
+
+use std::ops::Range;
+
+use super::fields::{Fields, Value};
+use super::place::{FoundLine, SEPARATORS};
+use crate::base::lexer::short_text::lossy_str;
+use crate::pipeline::grammar::formats::{self, FieldValue, LineTime, ParsedLine, logfmt, parse_time_prefix};
+
+/// The values of a row, and the time that the parser of its text has read.
+pub(super) struct TextFields<'a> {
+    pub fields: Fields<'a>,
+    pub time: Option<LineTime>,
+}
+
+/// The values of a JSON or logfmt record. The message of the latter is called `msg`.
+pub(super) fn of_record(row: &str) -> Option<TextFields<'_>> {
+    if row.starts_with('{') {
+        let Value::Object(fields) = Value::parse_leniently(row.as_bytes())? else { return None };
+        return Some(TextFields { fields, time: None });
+    }
+
+    let mut parsed = ParsedLine::default();
+    if !logfmt::parse_line(row.as_bytes(), true, &mut parsed) {
+        return None;
+    }
+    let mut fields = parsed_values(row, &parsed, row.len());
+    if parsed.message.len() < row.len() {
+        let is_escaped = logfmt::is_quoted(row.as_bytes(), &parsed.message);
+        fields.insert("msg", FoundLine { range: parsed.message.clone(), is_escaped }.to_value(row));
+    }
+    Some(TextFields { fields, time: parsed.time })
+}
+
+/// The text of one field of such a record.
+pub(crate) fn text_of(record: &[u8], name: &str) -> Option<String> {
+    match of_record(&lossy_str(record))?.fields.get(name)? {
+        Value::String(text) | Value::Number(text) => Some(text.trim().to_owned()),
+        other => Some(other.to_string()),
+    }
+}
+
+/// The values before the line that begins at `start`. Words that no parser knows are the field `prefix`.
+pub(super) fn of_prefix(row: &str, start: usize) -> TextFields<'_> {
+    let bytes = row.as_bytes();
+    let mut parsed = ParsedLine::default();
+    let has_header = logfmt::parse_line(bytes, false, &mut parsed) || formats::parse_line(bytes, &mut parsed);
+    let mut fields = if has_header { parsed_values(row, &parsed, start) } else { Fields::default() };
+
+    let mut words = (0..start).filter(|at| *at == 0 || !bytes[at - 1].is_ascii_alphanumeric());
+    let found = words.find_map(|at| Some((at, parse_time_prefix(&bytes[at..start])?)));
+    let (time, place) = found.map(|(at, (time, length))| (time, at..at + length)).unzip();
+    let place = place.unwrap_or_default();
+
+    let is_separator =
+        |sign: char| sign == '[' || u8::try_from(sign).is_ok_and(|sign| SEPARATORS.contains(&sign));
+    let rest = [&bytes[..place.start], &bytes[place.end..start]].join(&b' ');
+    let rest = lossy_str(&rest);
+    let mut others = Vec::new();
+    for word in rest.split_ascii_whitespace().map(|word| word.trim_matches(is_separator)) {
+        match word {
+            "" => {}
+            "stdout" | "stderr" => fields.insert("stream", Value::text(word.to_owned())),
+            _ => others.push(word),
+        }
+    }
+    if !has_header || parsed.message.start != start || fields.is_empty() {
+        fields.insert("prefix", Value::text(others.join(" ")));
+    }
+    TextFields { fields, time }
+}
+
+/// The level, the logger and the fields that a parser has found in the first `end` bytes of a row.
+fn parsed_values<'a>(row: &'a str, parsed: &ParsedLine, end: usize) -> Fields<'a> {
+    let text = |range: &Range<usize>| row.get(range.clone()).filter(|_| range.end <= end);
+    let to_value = |value: &FieldValue| match value {
+        FieldValue::Text(range) => text(range).map(Value::text),
+        FieldValue::Escaped(range) => {
+            (range.end <= end).then(|| FoundLine { range: range.clone(), is_escaped: true }.to_value(row))
+        }
+        FieldValue::Json(range) => text(range).and_then(Value::parse),
+        FieldValue::Int(number) => Some(Value::Number(number.to_string().into())),
+        FieldValue::Float(number) => Value::parse(&number.to_string()).map(Value::into_owned),
+    };
+
+    let mut all = Vec::new();
+    all.extend(parsed.fields.iter().filter_map(|(key, value)| text(key).zip(to_value(value))));
+    if parsed.message.start <= end {
+        all.extend(parsed.implied_fields.iter().filter_map(|(key, value)| Some((*key, to_value(value)?))));
+    }
+    if let Some(level) = parsed.level.filter(|_| parsed.level_text.end <= end) {
+        all.push(("level", Value::text(level.as_str())));
+    }
+    all.extend(
+        text(&parsed.logger)
+            .filter(|name| !["", "stdin", "stdout", "stderr"].contains(name))
+            .map(|name| ("logger", Value::text(name))),
+    );
+    all.into_iter().collect()
+}
