@@ -3,7 +3,7 @@
 #   docker build -f packaging/Dockerfile -t mcpp .
 #
 # See packaging/compose.yaml for how it is run.
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends pkg-config libssl-dev
 WORKDIR /src
 COPY . .

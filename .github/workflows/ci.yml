@@ -51,10 +51,9 @@ jobs:
           --volume "$HOME/cache/images:/images" --env MCPP_TEST_IMAGES=/images
           --volume /var/lib/mcpp-test --volume /var/lib/containers
           --env PART
-          rust:1.95.0-bookworm
+          rust:1.100.1-bookworm
           sh -c 'cp -R /checkout/. /mcpp && /mcpp/.ci/run "$PART"'
       - name: Leave only the dependencies for the cache
         run: |
           sudo chown -R "$USER" ~/cache
-          rm -rf ~/cache/debug/incremental
-          find ~/cache/debug -maxdepth 2 -type f \( -name '*mcpp*' -o -name 'integration-*' \) -delete
+          rm -rf ~/cache/debug/incremental ~/cache/debug/build/mcpp ~/cache/debug/*mcpp*

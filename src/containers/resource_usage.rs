@@ -12,7 +12,6 @@ use tokio_stream::StreamExt as _;
 
 use crate::base::event::Nanos;
 use crate::base::event::time::parse_rfc3339;
-use crate::base::lexer::percent::percent_encode;
 
 use super::client::{Client, ClientError, EngineProduct};
 use super::deployment::Deployment;
@@ -234,10 +233,9 @@ impl UsageSampler {
 impl Client {
     /// With `one_shot`, Docker takes one sample instead of two.
     async fn stats(&self, id: &str, one_shot: bool) -> Result<ContainerStatsResponse, ClientError> {
-        let id = percent_encode(id);
         let options = StatsOptions { stream: false, one_shot };
         self.with_bollard(&format!("/containers/{id}/stats"), async move |docker| {
-            let sample = docker.stats(&id, Some(options)).try_next().await?;
+            let sample = docker.stats(id, Some(options)).try_next().await?;
             Ok(sample.ok_or(io::Error::from(io::ErrorKind::UnexpectedEof))?)
         })
         .await

@@ -189,7 +189,7 @@ fn no_sink_skips_records_after_a_gap(read: &str, first: bool) {
     let late = MockServer::start(|_| HttpReply::status(200));
     let text = std::fs::read_to_string(&pipeline).unwrap();
     std::fs::write(&pipeline, format!("{text}\x20 late: {{ http: {{ url: '{}' }} }}\n", late.url())).unwrap();
-    let mut late = Some(late).filter(|_| first);
+    let mut late = first.then_some(late);
     let one =
         fast(&engine, &mark, 20_000).option("--log-opt=max-size=1m").option("--log-opt=max-file=3").start();
     for number in [0, 1] {

@@ -44,6 +44,8 @@ class Builds(Case):
             run(zig / "bin/pip", "install", "--quiet", "ziglang", "cargo-zigbuild")
         build(
             *(zig / "bin/cargo-zigbuild", "check", "--locked", "--no-default-features", "--target", target),
+            # conda-forge's compiler may be older than the one that the package asks for.
+            "--ignore-rust-version",
             PATH=f"{rust}/bin:{zig}/bin:{os.environ['PATH']}",
             CARGO_TARGET_DIR=str(TOOLS / "macos-target"),
         )

@@ -80,7 +80,7 @@ class Guides(ClusterCase):
         self.private |= {"shop": self.shop, "/home/you": str(self.home)}
         [requirement] = re.findall(r"^fastmcp==\S+", (ROOT / "tests/services/fastmcp4.txt").read_text(), re.MULTILINE)
         self.stand_ins = {
-            f"python:3.13-slim\nRUN pip install {requirement}": (
+            f"python:3.15-slim\nRUN pip install {requirement}": (
                 f"{FASTMCP}\nLABEL slow-test={self.name}\nENV PATH={Path(PYTHON).parent}:$PATH"
             )
         }

@@ -79,7 +79,7 @@ impl TimeWriter {
         // Three independent groups, because each division would wait for the one before.
         let mut digits = [b'Z'; 10];
         for (group, number) in
-            digits.chunks_exact_mut(3).zip([ns / 1_000_000, ns / 1_000 % 1_000, ns % 1_000])
+            digits.as_chunks_mut::<3>().0.iter_mut().zip([ns / 1_000_000, ns / 1_000 % 1_000, ns % 1_000])
         {
             write_digits(group, number);
         }

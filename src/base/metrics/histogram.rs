@@ -215,7 +215,7 @@ impl Histogram {
             sum: ExactSum::from_json(&saved[1])?,
             schema: i32::try_from(saved[2].as_i64()?).ok()?,
             zero: saved[3].as_u64()?,
-            native: native.chunks_exact(2).map(|pair| (pair[0] as i32, pair[1] as u64)).collect(),
+            native: native.as_chunks().0.iter().map(|&[index, count]| (index as i32, count as u64)).collect(),
             range: saved[5][0].as_f64().zip(saved[5][1].as_f64()).or(any),
             bounds,
         };

@@ -1,6 +1,5 @@
 //! Requests that change a container, a network or a volume. Bodies are JSON in the format of the engine's API.
 
-use crate::base::lexer::percent::percent_encode;
 use std::time::Duration;
 
 use bollard::Docker;
@@ -30,7 +29,10 @@ impl Client {
 
     /// Starts the container. Succeeds if it already runs.
     pub async fn start(&self, id: &str) -> Result<(), ClientError> {
-        self.act("containers", id, "/start", async |docker, id| docker.start_container(id, None).await).await
+        self.act("containers", id, "/start", async |docker, id| {
+            docker.start_container(id, None).await.map(drop)
+        })
+        .await
     }
 
     /// Stops the container like [`Client::stop`] if it runs, then starts it. Returns once it has started.
@@ -49,7 +51,9 @@ impl Client {
         let client =
             self.waiting(ACTION_TIMEOUT + Duration::from_secs(seconds.unwrap_or(0).unsigned_abs().into()));
         client
-            .act("containers", id, "/stop", async |docker, id| docker.stop_container(id, options).await)
+            .act("containers", id, "/stop", async |docker, id| {
+                docker.stop_container(id, options).await.map(drop)
+            })
             .await
     }
 
@@ -115,7 +119,7 @@ impl Client {
         self.act("volumes", name, "", remove).await
     }
 
-    /// Makes a request for `/kind/name` and `suffix`. `request` receives the encoded name.
+    /// Makes a request for `/kind/name` and `suffix`. `request` receives the name.
     async fn act<T>(
         &self,
         kind: &str,
@@ -123,10 +127,9 @@ impl Client {
         suffix: &str,
         request: impl AsyncFnOnce(Docker, &str) -> Result<T, Error>,
     ) -> Result<T, ClientError> {
-        let name = percent_encode(name);
         let client = self.waiting(self.timeouts.read.max(ACTION_TIMEOUT));
         client
-            .with_bollard(&format!("/{kind}/{name}{suffix}"), async |docker| request(docker, &name).await)
+            .with_bollard(&format!("/{kind}/{name}{suffix}"), async |docker| request(docker, name).await)
             .await
     }
 

@@ -42,7 +42,6 @@ pub struct Shell(Exec);
 impl Client {
     /// Starts a command in a running container.
     pub async fn exec(&self, id: &str, command: Vec<String>) -> Result<Exec, ClientError> {
-        let id = percent_encode(id);
         let config = ExecConfig {
             attach_stdin: Some(true),
             attach_stdout: Some(true),
@@ -51,7 +50,7 @@ impl Client {
             ..ExecConfig::default()
         };
         let path = format!("/containers/{id}/exec");
-        let exec = self.with_bollard(&path, async |docker| docker.create_exec(&id, config).await).await?;
+        let exec = self.with_bollard(&path, async |docker| docker.create_exec(id, config).await).await?;
         self.stream_with_bollard(&path, async |docker| match docker.start_exec(&exec.id, None).await? {
             StartExecResults::Attached { input, output } => Ok(Exec { id: exec.id.clone(), input, output }),
             StartExecResults::Detached => Err(io::Error::other("the command is not attached").into()),

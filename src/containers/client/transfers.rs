@@ -74,7 +74,6 @@ impl Client {
 
     /// Unpacks a tar archive into a directory of the container, with the owners that it names.
     pub async fn upload(&self, id: &str, dir: &str, tar: mpsc::Receiver<Vec<u8>>) -> Result<(), ClientError> {
-        let id = percent_encode(id);
         let options = UploadToContainerOptions {
             path: dir.to_owned(),
             copy_uidgid: Some("false".to_owned()),
@@ -82,7 +81,7 @@ impl Client {
         };
         let body = bollard::body_stream(ReceiverStream::new(tar).map(Into::into));
         self.stream_with_bollard(&format!("/containers/{id}/archive"), async |docker| {
-            docker.upload_to_container(&id, Some(options), body).await
+            docker.upload_to_container(id, Some(options), body).await
         })
         .await
     }
@@ -90,11 +89,10 @@ impl Client {
     /// Starts the container and sends its standard output to `out`. Returns the start of its standard error. Ends early
     /// if `out` is closed.
     pub async fn run_attached(&self, id: &str, out: mpsc::Sender<Vec<u8>>) -> Result<String, ClientError> {
-        let encoded = percent_encode(id);
         let options =
             AttachContainerOptions { stream: true, stdout: true, stderr: true, ..Default::default() };
-        self.stream_with_bollard(&format!("/containers/{encoded}/attach"), async |docker| {
-            let mut attached = docker.attach_container(&encoded, Some(options)).await?;
+        self.stream_with_bollard(&format!("/containers/{id}/attach"), async |docker| {
+            let mut attached = docker.attach_container(id, Some(options)).await?;
             if let Err(error) = self.start(id).await {
                 return Ok(Err(error));
             }
@@ -137,12 +135,12 @@ impl Client {
 
     /// The last lines of the container's log, as far as they can be read.
     pub async fn last_lines(&self, id: &str, count: usize) -> Vec<String> {
-        let (id, mut text) = (percent_encode(id), Vec::new());
+        let mut text = Vec::new();
         let options =
             LogsOptions { stdout: true, stderr: true, tail: count.to_string(), ..Default::default() };
         let read = self
             .with_bollard(&format!("/containers/{id}/logs"), async |docker| {
-                let mut pieces = docker.logs(&id, Some(options));
+                let mut pieces = docker.logs(id, Some(options));
                 while let Some(piece) = next(&mut pieces).await? {
                     text.extend(piece.into_bytes());
                 }

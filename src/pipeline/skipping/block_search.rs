@@ -99,7 +99,9 @@ impl BlockSearch {
                     && memchr(b'\n', &block[at..])
                         .is_none_or(|length| self.may_continue(&block[at..at + length]))
             }),
-            LineParts::Timed => block.chunks_exact(OVERLAP).any(|part| memchr(b'\n', part).is_none()),
+            LineParts::Timed => {
+                block.as_chunks::<OVERLAP>().0.iter().any(|part| memchr(b'\n', part).is_none())
+            }
             LineParts::Whole => false,
         }
     }

@@ -1,6 +1,6 @@
 module lumberjack
 
-go 1.19
+go 1.27
 
 require github.com/elastic/go-lumber v0.1.0
 

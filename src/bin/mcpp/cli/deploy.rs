@@ -206,7 +206,7 @@ type VolumeList = Vec<(MountSource, String)>;
 
 fn parse_volumes(text: &str) -> Result<VolumeList, String> {
     let pair = |host: &str, inside: &Value| {
-        Some((MountSource::Path(host.into()), inside.as_str()?.to_owned())).filter(|_| !host.is_empty())
+        (!host.is_empty()).then_some((MountSource::Path(host.into()), inside.as_str()?.to_owned()))
     };
     let pairs = match serde_json::from_str(text) {
         Ok(Value::Object(all)) => all.iter().map(|(host, inside)| pair(host, inside)).collect(),

@@ -34,7 +34,7 @@ fn parse(url: &str, setting: &str) -> Result<Uri, String> {
 
 fn is_exempt(server: &Uri, no_proxy: &str) -> bool {
     // The matcher's `*` covers only names. It gets a placeholder, because it would drop the password that `kube` needs.
-    let matcher = Matcher::builder().all("placeholder").no(no_proxy).build();
+    let matcher = Matcher::builder().all("placeholder").no(no_proxy).build_lossy();
     let has_wildcard = no_proxy.split(',').any(|entry| entry.trim() == "*");
     has_wildcard || server.host().is_some_and(is_loopback) || matcher.intercept(server).is_none()
 }

@@ -443,7 +443,7 @@ fn pairs_level(f: &mut LineScanner) -> bool {
     let level = f.out.fields.iter().find_map(|(key, value)| {
         let FieldValue::Text(range) = value else { return None };
         let named = matches!(&f.line[key.clone()], b"level" | b"lvl");
-        Some((range.clone(), Level::parse(&f.line[range.clone()])?)).filter(|_| named)
+        named.then_some((range.clone(), Level::parse(&f.line[range.clone()])?))
     });
     if !fields {
         f.out.fields.clear();

@@ -357,7 +357,7 @@ fn an_archive_without_a_manifest_keeps_expiring() {
         let second = with_limit(Some(1));
         let mut saved = first.save().unwrap();
         saved.as_object_mut().unwrap().remove("inode");
-        second.open(Some(&saved).filter(|_| has_checkpoint)).unwrap();
+        second.open(has_checkpoint.then_some(&saved)).unwrap();
         send(&second, &chunk(&second, 5, 6)).unwrap();
         second.close().unwrap();
 

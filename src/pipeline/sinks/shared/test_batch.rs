@@ -25,7 +25,7 @@ impl TestBatch {
         TestBatch::from(Origin {
             deployment: Some(deployment.to_owned()).filter(|name| !name.is_empty()),
             template: Some(template.to_owned()).filter(|name| !name.is_empty()),
-            container: Some("0123abc".to_owned()).filter(|_| !deployment.is_empty()),
+            container: (!deployment.is_empty()).then_some("0123abc".to_owned()),
             ..Origin::default()
         })
     }

@@ -106,7 +106,7 @@ impl EntryReader {
                     self.place = Place::Name;
                     1
                 }
-                Place::Text => self.keep(&piece[..find_any(piece, [b'\n']).unwrap_or(piece.len())]),
+                Place::Text => self.keep(&piece[..find_any(piece, *b"\n").unwrap_or(piece.len())]),
                 Place::Length { value, bytes_read } => {
                     let value = value | u64::from(first) << (8 * bytes_read);
                     self.place = if bytes_read == 7 {
@@ -170,7 +170,7 @@ pub(super) fn fields(bytes: &[u8]) -> impl Iterator<Item = (&[u8], Range<usize>)
     let mut at = 0;
     std::iter::from_fn(move || {
         let rest = bytes.get(at..).filter(|rest| !matches!(rest, [WHOLE | TRUNCATED, ..]))?;
-        let name = &rest[..find_any(rest, [b'='])?];
+        let name = &rest[..find_any(rest, *b"=")?];
         let start = at + name.len() + 5;
         at = start + u32::from_le_bytes(*rest[name.len() + 1..].first_chunk()?) as usize;
         Some((name, start..at))

@@ -223,7 +223,7 @@ impl RowPrinter {
             (text.lines().map(str::width).max(), lengths.iter().copied().fold(0.0, f64::max));
         for (line, length) in text.lines().zip(lengths) {
             let gap = " ".repeat(widest.unwrap_or(0) - line.width() + 2);
-            out.extend(format!("{line}{gap}{}", bar(length / longest)).trim_end().bytes().chain([b'\n']));
+            out.extend(format!("{line}{gap}{}", bar(length / longest)).trim_end().bytes().chain(*b"\n"));
         }
     }
 

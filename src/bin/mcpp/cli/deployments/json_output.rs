@@ -86,7 +86,7 @@ pub(in crate::cli) fn nested(
         started: rfc3339(details.and_then(|details| details.started)),
         finished: rfc3339(details.and_then(|details| details.finished)),
     };
-    let relayed = Some(&observed.calls.relayed).filter(|_| detail.detailed);
+    let relayed = detail.detailed.then_some(&observed.calls.relayed);
     let clients = relayed.iter().flat_map(|own| own.named_clients()).map(|(name, own)| {
         object! { name: Some(name).filter(|name| !name.is_empty()).map(Quoted), calls: own.calls, errors: own.errors }
     });

@@ -32,7 +32,7 @@ impl LineViewer {
         let events = batch.alive().map(|index| Event { batch, index });
         for event in events.filter(|event| time_of(event) >= self.after && matches(event.index)) {
             let row = event.row();
-            let own = Some(row.written_time()).filter(|_| self.has_archive || row.engine_time == NO_TIME);
+            let own = (self.has_archive || row.engine_time == NO_TIME).then_some(row.written_time());
             let time = own.filter(|time| *time != NO_TIME).unwrap_or(time_of(&event));
             self.queue().add(MAX_QUEUE_BYTES, time, |out| {
                 let number = if self.has_archive || batch.partition.identity == Identity::File {

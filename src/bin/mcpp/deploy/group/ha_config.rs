@@ -81,7 +81,7 @@ pub fn parse(name: &str, text: &str, check_query: QueryCheck) -> (Option<HaConfi
             &(0..0),
             &mut diags,
         );
-        let settings = Some(Settings { node: &node, dir: Path::new("") }).filter(|_| !diags.has_errors())?;
+        let settings = (!diags.has_errors()).then_some(Settings { node: &node, dir: Path::new("") })?;
         Some(build(
             settings.read::<HaFile>(&mut diags)?.high_availability,
             &settings,

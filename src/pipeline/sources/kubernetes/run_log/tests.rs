@@ -126,7 +126,7 @@ impl History {
     fn served(&self, is_previous: bool, now: Nanos) -> Option<&Run> {
         let status = self.kubelet_status(now);
         let run = status.iter().rfind(|run| !is_previous || run.slot == RunSlot::Previous)?;
-        Some(&self.runs[run.number as usize]).filter(|_| now < self.deletion)
+        (now < self.deletion).then_some(&self.runs[run.number as usize])
     }
 }
 

@@ -12,7 +12,7 @@ use crate::pipeline::sources::shared::envelope::catalog::{CATALOG, Form};
 use crate::pipeline::sources::shared::envelope::fields::{Fields, Value};
 use crate::pipeline::sources::shared::envelope::layout::Part;
 
-const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
+const SEPARATORS: [u8; 4] = *b",;\t|";
 
 /// The header is among this many lines.
 const MAX_HEADER_LINE: usize = 8;

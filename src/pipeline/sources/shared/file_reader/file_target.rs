@@ -100,7 +100,7 @@ impl FileTarget {
 
     /// The container's id seed, if records in this framing are identified by engine time.
     pub(super) fn engine_seed(&self, format: Framing) -> Option<u128> {
-        Some(self.container.as_ref()?.seed).filter(|_| format.has_engine_time())
+        format.has_engine_time().then_some(self.container.as_ref()?.seed)
     }
 
     /// Starts and exits of the container, if reported.

@@ -376,8 +376,7 @@ impl Tail {
             position.path = tail.target.path.clone();
         }
         // The framing of an empty file is unknown.
-        tail.format =
-            Some(position.format).filter(|_| !position.fingerprint.is_empty() || position.offset > 0);
+        tail.format = (!position.fingerprint.is_empty() || position.offset > 0).then_some(position.format);
         tail.last_seed = (position.seed, position.generation);
         let located = resume::locate(&position, &tail.target.path, &cx.known_paths);
         tail.files = located.files;

@@ -50,7 +50,7 @@ impl AckedRanges {
             // Ignore an invalid file: duplicates are better than no delivery.
             return Ok(acked);
         }
-        for record in bytes.chunks_exact(RECORD_SIZE).skip(1) {
+        for record in bytes.as_chunks::<RECORD_SIZE>().0.iter().skip(1) {
             if let Some((first, end, from, to)) = parse(record) {
                 if to == 0 { acked.entries.insert(first, end) } else { acked.add_events(first, from, to) }
             }
