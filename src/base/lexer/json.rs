@@ -5,7 +5,7 @@
 //! * Nesting deeper than [`MAX_DEPTH`] is rejected, as in `serde_json`.
 //! * The caller must ensure that the text is UTF-8.
 
-use super::short_text::{BLOCK, find_string_stop, leading_digits, leading_string_bytes};
+use super::short_text::{BLOCK, find_string_stop, leading_digits, leading_string_bytes, string_stops};
 
 /// Maximum nesting depth, the same as in `serde_json`.
 pub const MAX_DEPTH: usize = 127;
@@ -201,13 +201,30 @@ pub fn string(s: &[u8], at: usize) -> Option<usize> {
 
 /// The end offset of a string whose content continues at `from`.
 pub(super) fn rest_of_string(s: &[u8], mut from: usize) -> Option<usize> {
-    loop {
-        let stop = find_string_stop(s, from)?;
-        match s[stop] {
-            b'"' => return Some(stop + 1),
-            b'\\' => from = escape(s, stop)?,
-            _ => return None,
+    // JSON inside a string has an escape every few bytes, so a block is searched once for all of them.
+    while let Some(block) = s.get(from..)?.first_chunk() {
+        let start = from;
+        let mut stops = string_stops(block);
+        from += BLOCK;
+        while stops != 0 {
+            let stop = start + stops.trailing_zeros() as usize;
+            let end = match s[stop] {
+                b'"' => return Some(stop + 1),
+                b'\\' => escape(s, stop)?,
+                _ => return None,
+            };
+            from = from.max(end);
+            stops &= u64::MAX << (end - start);
         }
+    }
+
+    loop {
+        from = match s.get(from)? {
+            b'"' => return Some(from + 1),
+            b'\\' => escape(s, from)?,
+            ..b' ' => return None,
+            _ => find_string_stop(s, from)?,
+        };
     }
 }
 
