@@ -341,7 +341,9 @@ fn unknown_members_change_no_event_and_no_account() {
 fn a_stream_that_lags_behind_changes_no_duration() {
     let durations = |events: Vec<Value>| {
         let timed = events.into_iter().filter(|event| event.get("tool_duration_ms").is_some());
-        sorted(Vec::from_iter(timed.map(|event| json!([event["tool"], event["tool_duration_ms"]]))))
+        sorted(Vec::from_iter(
+            timed.map(|event| json!({ "tool": event["tool"], "ms": event["tool_duration_ms"] })),
+        ))
     };
     for name in ["fastmcp2/stdio-basicconfig", "mcp-sdk1/stdio-default"] {
         let dir = test_dir();

@@ -9,14 +9,17 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use memchr::memmem;
+
 use super::catalog::{CATALOG, FORM_MEMBER, Form};
 use super::fields::{Fields, Value};
 use super::layout::Part;
 use super::parts::Parts;
-use super::place::{FoundLine, LinePlace, Padding, SEPARATORS, fields, prefix_shape};
+use super::place::{LinePlace, Padding, SEPARATORS, prefix_shape};
 use super::sampled_form::SampledForm;
 use super::service_prefix::names_servers;
 use super::signs::{Signs, level_of_document};
+use super::text_fields::{FlatValue, flat_values};
 use super::text_header::{self, MAX_LEADING_LINES};
 use super::unwrapper::Unwrapper;
 use crate::base::event::envelope::EnvelopeFields;
@@ -65,7 +68,7 @@ const MAX_WRITER_FIELDS: usize = 4;
 /// A record of the sample.
 struct SampledRecord<'a> {
     text: &'a [u8],
-    fields: BTreeMap<String, FoundLine>,
+    fields: BTreeMap<String, FlatValue>,
     /// Its signs without unwrapping.
     own: Signs,
 }
@@ -99,13 +102,13 @@ struct Evidence {
 }
 
 impl Evidence {
-    fn collect(
-        records: &[SampledRecord<'_>],
-        line_of: impl Fn(&SampledRecord<'_>) -> Option<Vec<u8>>,
+    fn collect<'r>(
+        records: &'r [SampledRecord<'_>],
+        line_of: impl Fn(&'r SampledRecord<'_>) -> Option<&'r [u8]>,
     ) -> Evidence {
         let mut evidence = Evidence::default();
         for record in records {
-            let Some(signs) = line_of(record).map(|line| Signs::of(&line)) else { continue };
+            let Some(signs) = line_of(record).map(Signs::of) else { continue };
             let is_line = signs.score() > 0;
             let is_new = signs.level.is_some() && signs.level != record.own.level
                 || signs.has_call && !record.own.has_call;
@@ -247,8 +250,8 @@ impl SampledForm {
             lines.push(LinePlace::Whole);
         }
         let to_prefix = |record: &SampledRecord<'_>| {
-            let line = lines.first()?.find_rest(record.text).filter(|line| !line.is_blank(record.text))?;
-            Some(prefix_shape(record.text, &line).collect())
+            let (prefix, line) = lines.first()?.split(record.text)?;
+            (!line.trim_ascii().is_empty()).then(|| prefix_shape(prefix).collect())
         };
         (is_envelope || !description.is_empty()).then(|| SampledForm {
             named: named.clone(),
@@ -314,18 +317,18 @@ fn to_records<'a>(sample: &[&'a [u8]]) -> Vec<SampledRecord<'a>> {
     let to_record = |text: &&'a [u8]| {
         let mut own = Signs::of(text);
         // `extract` finds a protocol message after any prefix.
-        own.has_call |= !text.starts_with(b"{") && memchr::memmem::find(text, br#"{"jsonrpc""#).is_some();
+        own.has_call |= !text.starts_with(b"{") && memmem::find(text, br#"{"jsonrpc""#).is_some();
         if text.starts_with(b"{") {
             own.level = level_of_document(text);
         }
-        let mut all = fields(text);
+        let mut all = flat_values(text);
         // As a message, a secret would lose the name by which `redact` knows it.
         all.retain(|(name, _)| {
             !name.split('.').any(|key| kind_of(key.as_bytes()).is_some_and(NameKind::is_strong))
         });
         if all.len() > MAX_SAMPLED_FIELDS {
             all.shared_sort_by_key(|(name, found)| {
-                (role(name.as_bytes()).is_none(), name.matches('.').count(), !found.is_escaped)
+                (role(name.as_bytes()).is_none(), name.matches('.').count(), !found.is_string)
             });
             all.truncate(MAX_SAMPLED_FIELDS);
         }
@@ -344,7 +347,7 @@ fn is_understood(record: &SampledRecord<'_>) -> bool {
 
 /// Whether mcpp has exported a record with its call. The other messages of that log were searched for calls too.
 fn is_exported_call(record: &SampledRecord<'_>) -> bool {
-    starts_like_export(record.text) && memchr::memmem::find(record.text, br#","tool_call":true"#).is_some()
+    starts_like_export(record.text) && memmem::find(record.text, br#","tool_call":true"#).is_some()
 }
 
 fn describe(lines: &[LinePlace], fields: [(&str, &Option<String>); 3]) -> String {
@@ -371,10 +374,15 @@ fn is_message_or_level(role: KeyRole) -> bool {
 
 /// The names of all fields, the outer ones first.
 fn names(records: &[SampledRecord<'_>]) -> Vec<String> {
-    let all = records.iter().flat_map(|record| &record.fields).map(|(name, found)| (name, found.range.start));
     let mut first_places = BTreeMap::new();
-    for (name, start) in all {
-        first_places.entry(name).or_insert(start);
+    for record in records {
+        for name in record.fields.keys() {
+            first_places.entry(name).or_insert_with(|| {
+                let key = name.rsplit('.').next().unwrap_or(name);
+                memmem::find(record.text, format!("\"{key}\"").as_bytes())
+                    .or_else(|| memmem::find(record.text, key.as_bytes()))
+            });
+        }
     }
 
     let mut names = Vec::from_iter(first_places);
@@ -382,8 +390,17 @@ fn names(records: &[SampledRecord<'_>]) -> Vec<String> {
     names.into_iter().map(|(name, _)| name.clone()).collect()
 }
 
-fn value_of(record: &SampledRecord<'_>, name: &str) -> Option<Vec<u8>> {
-    Some(record.fields.get(name)?.to_text(record.text))
+fn value_of<'r>(record: &'r SampledRecord<'_>, name: &str) -> Option<&'r [u8]> {
+    Some(&record.fields.get(name)?.text)
+}
+
+fn values_of<'r>(records: &'r [SampledRecord<'_>], name: &'r str) -> impl Iterator<Item = &'r [u8]> {
+    records.iter().filter_map(move |record| value_of(record, name))
+}
+
+/// Whether nearly all records have a text under a name.
+fn has_strings(records: &[SampledRecord<'_>], name: &str) -> bool {
+    is_most(records, |record| record.fields.get(name).is_some_and(|value| value.is_string))
 }
 
 fn evidence_of_field(records: &[SampledRecord<'_>], name: &str) -> Evidence {
@@ -394,8 +411,8 @@ fn evidence_of_field(records: &[SampledRecord<'_>], name: &str) -> Evidence {
 fn find_line_fields(records: &[SampledRecord<'_>]) -> Option<Vec<LinePlace>> {
     let has_message = is_most(records, |record| has_role(record, |role| matches!(role, KeyRole::Message(_))));
     let is_object = |name: &str| {
-        let mut values = records.iter().filter_map(|record| Some((record.text, record.fields.get(name)?)));
-        values.all(|(text, found)| !found.is_escaped && text.get(found.range.start) == Some(&b'{'))
+        let mut values = records.iter().filter_map(|record| record.fields.get(name));
+        values.all(|value| !value.is_string && value.text.starts_with(b"{"))
     };
     let has_level = is_most(records, |record| record.own.level.is_some());
     let rank_as_message = |name: String| match role(name.as_bytes()) {
@@ -422,22 +439,20 @@ fn find_line_fields(records: &[SampledRecord<'_>]) -> Option<Vec<LinePlace>> {
     }
     candidates.shared_sort_by_key(|(rank, ..)| Reverse(*rank));
 
+    let is_alternative = |name: &String, chosen: &[String]| {
+        let mut having = records.iter().filter(|record| record.fields.contains_key(name));
+        !having.any(|record| chosen.iter().any(|other| record.fields.contains_key(other)))
+    };
     let mut chosen: Vec<String> = Vec::new();
     for (_, name, evidence) in candidates {
-        let has = |record: &SampledRecord<'_>, name: &String| record.fields.contains_key(name);
-        let is_alternative =
-            !records.iter().any(|record| has(record, &name) && chosen.iter().any(|other| has(record, other)));
-        if chosen.is_empty() || is_alternative && evidence.exceeds(2, evidence.found) {
+        if chosen.is_empty() || is_alternative(&name, &chosen) && evidence.exceeds(2, evidence.found) {
             chosen.push(name);
         }
     }
     // A shipper that parses JSON lines leaves the others as text, and they may have no headers.
     let is_other_text = |name: &String| {
-        let has = |record: &SampledRecord<'_>, name: &String| record.fields.contains_key(name);
         matches!(role(name.as_bytes()), Some(KeyRole::Message(_) | KeyRole::Log))
-            && !records
-                .iter()
-                .any(|record| has(record, name) && chosen.iter().any(|other| has(record, other)))
+            && is_alternative(name, &chosen)
     };
     let other_text = names(records).into_iter().find(is_other_text).filter(|_| !chosen.is_empty());
     chosen.extend(other_text);
@@ -472,7 +487,7 @@ fn find_listed(sample: &[&[u8]]) -> Option<&'static Form> {
 /// The fields beside the line that tell writers apart, besides those with a usual name: any text that every record has, if it names
 /// a log file or has several values, but few.
 fn find_writer_fields(records: &[SampledRecord<'_>], lines: &[&str]) -> Vec<String> {
-    let is_name = |value: &Vec<u8>| {
+    let is_name = |value: &&[u8]| {
         // The test for digits also rejects an empty value, so a column that is empty in stack frames identifies no writer.
         !value.starts_with(b"{")
             && !value.iter().all(u8::is_ascii_digit)
@@ -504,20 +519,16 @@ fn find_text_field(records: &[SampledRecord<'_>]) -> Option<LinePlace> {
     let is_text = |name: &&String| sentences_in(records, name) > 2;
     let [name] = Vec::from_iter(all.iter().filter(is_text))[..] else { return None };
     let evidence = evidence_of_field(records, name);
-    let values = Vec::from_iter(records.iter().filter_map(|record| value_of(record, name)));
-    let is_log = evidence.lines > 0 || values.iter().any(|value| hints_at_log(value));
+    let is_log = evidence.lines > 0 || values_of(records, name).any(hints_at_log);
     is_log.then(|| LinePlace::Field(name.clone()))
 }
 
 /// The number of different texts of several words in a field that nearly all records have as a text, and that is no time.
 fn sentences_in(records: &[SampledRecord<'_>], name: &str) -> usize {
-    let is_string =
-        |record: &SampledRecord<'_>| record.fields.get(name).is_some_and(|found| found.is_escaped);
-    if !is_most(records, is_string) || 2 * times_in(records, name).len() > records.len() {
+    if !has_strings(records, name) || 2 * times_in(records, name).len() > records.len() {
         return 0;
     }
-    let values = records.iter().filter_map(|record| value_of(record, name));
-    BTreeSet::from_iter(values.filter(|value| value.contains(&b' '))).len()
+    BTreeSet::from_iter(values_of(records, name).filter(|value| value.contains(&b' '))).len()
 }
 
 /// The field with the message, if `parse` finds none.
@@ -550,8 +561,7 @@ fn message_candidates(records: &[SampledRecord<'_>]) -> Vec<String> {
     let has_levels = is_most(records, |record| record.own.level.is_some())
         || all.iter().any(|name| has_levels(records, name));
     let is_text = |name: &&String| {
-        let mut values = records.iter().filter_map(|record| value_of(record, name));
-        sentences_in(records, name) > 0 && values.all(|value| !value.starts_with(b"{"))
+        sentences_in(records, name) > 0 && values_of(records, name).all(|value| !value.starts_with(b"{"))
     };
     let (named, others): (Vec<&String>, Vec<&String>) =
         all.iter().filter(is_text).partition(|name| has_word(name, &["message", "msg"]));
@@ -560,9 +570,8 @@ fn message_candidates(records: &[SampledRecord<'_>]) -> Vec<String> {
         named.into_iter().cloned().collect()
     } else if has_levels {
         let is_message = |name: &&String| {
-            let values = records.iter().filter_map(|record| value_of(record, name));
             sentences_in(records, name) > 1
-                && 2 * values.filter(|value| is_prose(value)).count() > records.len()
+                && 2 * values_of(records, name).filter(|value| is_prose(value)).count() > records.len()
         };
         others.into_iter().filter(is_message).cloned().collect()
     } else {
@@ -587,12 +596,11 @@ fn find_field_with_frames(records: &[SampledRecord<'_>]) -> Option<LinePlace> {
     let is_message = |role| matches!(role, KeyRole::Message(_) | KeyRole::Log);
     let has_message = is_most(records, |record| has_role(record, |role| matches!(role, KeyRole::Message(_))));
     let is_line = |name: &String| {
-        let values = Vec::from_iter(records.iter().filter_map(|record| value_of(record, name)));
         (!has_message || role(name.as_bytes()).is_some_and(is_message))
-            && is_most(records, |record| record.fields.get(name).is_some_and(|found| found.is_escaped))
-            && values.iter().any(|text| is_trace_line(text))
+            && has_strings(records, name)
+            && values_of(records, name).any(is_trace_line)
             // A field that names each record's caller has nothing but frames.
-            && values.iter().any(|text| text.first().is_some_and(u8::is_ascii_graphic))
+            && values_of(records, name).any(|text| text.first().is_some_and(u8::is_ascii_graphic))
     };
 
     let name = names(records).into_iter().find(is_line)?;
@@ -608,7 +616,7 @@ fn is_trace_line(text: &[u8]) -> bool {
 
 /// Whether a text without a header is part of a stack trace, or may report a tool call.
 fn hints_at_log(text: &[u8]) -> bool {
-    let has = |word: &&str| memchr::memmem::find(text, word.as_bytes()).is_some();
+    let has = |word: &&str| memmem::find(text, word.as_bytes()).is_some();
     ["Traceback (", "    at ", "\tat ", "jsonrpc", "tools/call", "tool_call"].iter().any(has)
 }
 
@@ -642,8 +650,7 @@ fn find_prefix(records: &[SampledRecord<'_>]) -> Option<LinePlace> {
             continue;
         }
 
-        let evidence =
-            Evidence::collect(records, |record| Some(place.find_rest(record.text)?.to_text(record.text)));
+        let evidence = Evidence::collect(records, |record| Some(place.split(record.text)?.1));
         // After a level, a word such as that in `Sending INFO to the client` is part of the message.
         if 2 * levelled > records.len() && 2 * evidence.timed <= evidence.lines {
             continue;
@@ -656,7 +663,7 @@ fn find_prefix(records: &[SampledRecord<'_>]) -> Option<LinePlace> {
         // Without its indentation, a continuation may look like a line.
         let is_aligned = matches!(place, LinePlace::Rest { padding: Padding::Aligned, .. });
         let length =
-            records.iter().find_map(|record| place.find_rest(record.text)).map_or(0, |line| line.range.start);
+            records.iter().find_map(|record| place.split(record.text)).map_or(0, |(prefix, _)| prefix.len());
         let rank =
             ((2 * evidence.score + evidence.continuations) >> usize::from(is_aligned), Reverse(length));
         if (is_clear || is_constant && hides_log) && best.as_ref().is_none_or(|(best, ..)| rank > *best) {
@@ -669,16 +676,13 @@ fn find_prefix(records: &[SampledRecord<'_>]) -> Option<LinePlace> {
 /// Whether any of some records from all over the sample has a log line at a place. Most places have none.
 fn may_have_lines(records: &[SampledRecord<'_>], place: &LinePlace) -> bool {
     let mut some = records.iter().step_by(records.len().div_ceil(PREFIX_PROBES) | 1);
-    some.any(|record| {
-        place.find_rest(record.text).is_some_and(|line| Signs::of(&record.text[line.range]).score() > 0)
-    })
+    some.any(|record| place.split(record.text).is_some_and(|(_, line)| Signs::of(line).score() > 0))
 }
 
 /// Whether at most one record in twenty lacks a place.
 fn have_prefix(records: &[SampledRecord<'_>], place: &LinePlace) -> bool {
-    let mut lacking = records
-        .iter()
-        .filter(|record| record.text.starts_with(b" ") || place.find_rest(record.text).is_none());
+    let mut lacking =
+        records.iter().filter(|record| record.text.starts_with(b" ") || place.split(record.text).is_none());
     lacking.nth(records.len() / 20).is_none()
 }
 
@@ -686,14 +690,13 @@ fn have_prefix(records: &[SampledRecord<'_>], place: &LinePlace) -> bool {
 fn adds_nothing(records: &[SampledRecord<'_>], place: &LinePlace) -> bool {
     let LinePlace::Rest { separator, count, padding: Padding::Aligned } = *place else { return false };
     let other = LinePlace::Rest { separator, count, padding: Padding::One };
-    let range_at = |place: &LinePlace, text| place.find_rest(text).map(|line| line.range);
-    records.iter().all(|record| range_at(place, record.text) == range_at(&other, record.text))
+    records.iter().all(|record| place.split(record.text) == other.split(record.text))
 }
 
 /// Whether the lines go on with one word for a failure, as after `Tool` in `Tool error: …`. After a prefix that varies,
 /// only those count that look like log lines.
 fn cuts_sentence(records: &[SampledRecord<'_>], place: &LinePlace, is_constant: bool) -> bool {
-    let rests = records.iter().filter_map(|record| Some(&record.text[place.find_rest(record.text)?.range]));
+    let rests = records.iter().filter_map(|record| Some(place.split(record.text)?.1));
     let mut words = rests
         .filter(|rest| is_constant || Signs::of(rest).score() > 0)
         .map(|rest| Vec::from_iter(rest.iter().copied().take_while(u8::is_ascii_lowercase)));
@@ -703,7 +706,7 @@ fn cuts_sentence(records: &[SampledRecord<'_>], place: &LinePlace, is_constant: 
 
 /// Whether a place is between the date and the time of day.
 fn cuts_time(record: &[u8], place: &LinePlace) -> bool {
-    let Some(start) = place.find_rest(record).map(|line| line.range.start) else { return false };
+    let Some(start) = place.split(record).map(|(prefix, _)| prefix.len()) else { return false };
     let date = start.checked_sub("2026-01-27 ".len());
     date.and_then(|date| timestamp::parse_time_prefix(&record[date..]))
         .is_some_and(|(_, length)| length > "2026-01-27 ".len())
@@ -720,25 +723,18 @@ fn prefix_places() -> impl Iterator<Item = LinePlace> {
 
 /// Whether all lines have the same text before a place, apart from digits, and that is a name and no part of a header.
 fn is_constant_prefix(records: &[SampledRecord<'_>], place: &LinePlace) -> bool {
-    let prefix_of = |record: &SampledRecord<'_>| {
-        Some(Vec::from_iter(prefix_shape(record.text, &place.find_rest(record.text)?)))
-    };
-    let Some(first) = prefix_of(&records[0]) else {
-        return false;
-    };
+    let Some((first, _)) = place.split(records[0].text) else { return false };
+    let parts = records.iter().map(|record| place.split(record.text));
     let mut plain = Vec::new();
-    ansi::strip_into(
-        &records[0].text[..place.find_rest(records[0].text).map_or(0, |line| line.range.start)],
-        &mut plain,
-    );
+    ansi::strip_into(first, &mut plain);
     let words = Vec::from_iter(plain.split(|byte| !byte.is_ascii_alphabetic()).filter(|word| word.len() > 1));
-    let has_text = |record: &&SampledRecord<'_>| {
-        place.find_rest(record.text).is_some_and(|line| !line.is_blank(record.text))
-    };
+
     !words.is_empty()
-        && 2 * records.iter().filter(has_text).count() > records.len()
         && words.iter().all(|word| Level::parse(word).is_none())
-        && records.iter().all(|record| prefix_of(record).as_ref() == Some(&first))
+        && parts
+            .clone()
+            .all(|parts| parts.is_some_and(|(prefix, _)| prefix_shape(prefix).eq(prefix_shape(first))))
+        && 2 * parts.flatten().filter(|(_, line)| !line.trim_ascii().is_empty()).count() > records.len()
 }
 
 /// The field with the times, if `parse` finds none.
@@ -765,7 +761,7 @@ fn has_word(name: &str, words: &[&str]) -> bool {
 
 /// A time with its date. Only its order matters here, so the zone does not.
 fn time_of(record: &SampledRecord<'_>, name: &str) -> Option<Nanos> {
-    match timestamp::parse_time(&value_of(record, name)?)? {
+    match timestamp::parse_time(value_of(record, name)?)? {
         LineTime::Known(time) | LineTime::Local(time) => {
             Some(time).filter(|time| PLAUSIBLE_TIMES.contains(time))
         }

@@ -10,7 +10,7 @@ use super::catalog::{CATALOG, Form};
 use super::fields::{Fields, Value};
 use super::layout::{EnvelopeLayout, Part};
 use super::parts::{Parts, to_id};
-use super::place::{FoundLine, LinePlace, prefix_shape};
+use super::place::{LinePlace, prefix_shape};
 use super::service_prefix::ServicePrefix;
 use super::signs::Signs;
 use super::text_fields::{self, TextFields};
@@ -168,9 +168,9 @@ impl SampledForm {
                 (TextFields { fields, time: None }, prefix.len)
             }
             place @ LinePlace::Rest { .. } => {
-                let rest =
-                    place.find_rest(row.as_bytes()).filter(|rest| self.has_prefix(row.as_bytes(), rest))?;
-                (text_fields::of_prefix(row, rest.range.start), rest.range.start)
+                let (prefix, _) =
+                    place.split(row.as_bytes()).filter(|(prefix, line)| self.is_prefix(prefix, line))?;
+                (text_fields::of_prefix(row, prefix.len()), prefix.len())
             }
         };
         framed.fields.insert(REST, Value::text(row.get(start..)?));
@@ -178,15 +178,15 @@ impl SampledForm {
     }
 
     /// Any text can be cut after some words. A line without the prefix must stay whole, or it may seem blank.
-    fn has_prefix(&self, row: &[u8], rest: &FoundLine) -> bool {
+    fn is_prefix(&self, prefix: &[u8], line: &[u8]) -> bool {
         let is_known = || {
             self.prefixes.is_empty()
-                || self.prefixes.iter().any(|known| prefix_shape(row, rest).eq(known.iter().copied()))
+                || self.prefixes.iter().any(|known| prefix_shape(prefix).eq(known.iter().copied()))
         };
-        if rest.is_blank(row) {
+        if line.trim_ascii().is_empty() {
             return is_known();
         }
-        self.prefixes.len() > 1 || is_known() || Signs::of(&row[rest.range.clone()]).score() > 0
+        self.prefixes.len() > 1 || is_known() || Signs::of(line).score() > 0
     }
 
     fn resolved(&self) -> &Resolved {

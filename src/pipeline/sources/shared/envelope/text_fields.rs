@@ -3,9 +3,20 @@
 use std::ops::Range;
 
 use super::fields::{Fields, Value};
-use super::place::{FoundLine, SEPARATORS};
+use super::place::SEPARATORS;
+use crate::base::lexer::escape::unescape_into;
 use crate::base::lexer::short_text::lossy_str;
 use crate::pipeline::grammar::formats::{self, FieldValue, LineTime, ParsedLine, logfmt, parse_time_prefix};
+
+/// The depth up to which members are searched.
+const MAX_DEPTH: usize = 6;
+
+/// A text, a number or an object in a record.
+pub(crate) struct FlatValue {
+    /// A text is unescaped, and the others are JSON.
+    pub text: Vec<u8>,
+    pub is_string: bool,
+}
 
 /// The values of a row, and the time that the parser of its text has read.
 pub(super) struct TextFields<'a> {
@@ -26,10 +37,44 @@ pub(super) fn of_record(row: &str) -> Option<TextFields<'_>> {
     }
     let mut fields = parsed_values(row, &parsed, row.len());
     if parsed.message.len() < row.len() {
+        let text = row.get(parsed.message.clone()).unwrap_or_default();
         let is_escaped = logfmt::is_quoted(row.as_bytes(), &parsed.message);
-        fields.insert("msg", FoundLine { range: parsed.message.clone(), is_escaped }.to_value(row));
+        fields.insert("msg", if is_escaped { unescaped(text) } else { Value::text(text) });
     }
     Some(TextFields { fields, time: parsed.time })
+}
+
+fn unescaped(text: &str) -> Value<'static> {
+    let mut plain = Vec::new();
+    unescape_into(text.as_bytes(), &mut plain);
+    Value::text(lossy_str(&plain).into_owned())
+}
+
+/// All values of such a record, also the nested ones, with their dotted names.
+pub(crate) fn flat_values(record: &[u8]) -> Vec<(String, FlatValue)> {
+    let mut all = Vec::new();
+    if let Some(TextFields { fields, .. }) = of_record(&lossy_str(record)) {
+        add_members(&fields, "", &mut all);
+    }
+    all
+}
+
+fn add_members(fields: &Fields<'_>, parent: &str, all: &mut Vec<(String, FlatValue)>) {
+    for (key, value) in fields.iter() {
+        let name = format!("{parent}{key}");
+        let mut text = Vec::new();
+        match value {
+            Value::String(own) | Value::Number(own) => text.extend_from_slice(own.as_bytes()),
+            Value::Object(members) => {
+                members.write(&mut text);
+                if name.matches('.').count() < MAX_DEPTH {
+                    add_members(members, &format!("{name}."), all);
+                }
+            }
+            Value::Null | Value::Bool(_) | Value::Array(_) => continue,
+        }
+        all.push((name, FlatValue { text, is_string: value.as_str().is_some() }));
+    }
 }
 
 /// The text of one field of such a record.
@@ -75,9 +120,7 @@ fn parsed_values<'a>(row: &'a str, parsed: &ParsedLine, end: usize) -> Fields<'a
     let text = |range: &Range<usize>| row.get(range.clone()).filter(|_| range.end <= end);
     let to_value = |value: &FieldValue| match value {
         FieldValue::Text(range) => text(range).map(Value::text),
-        FieldValue::Escaped(range) => {
-            (range.end <= end).then(|| FoundLine { range: range.clone(), is_escaped: true }.to_value(row))
-        }
+        FieldValue::Escaped(range) => text(range).map(unescaped),
         FieldValue::Json(range) => text(range).and_then(Value::parse),
         FieldValue::Int(number) => Some(Value::Number(number.to_string().into())),
         FieldValue::Float(number) => Value::parse(&number.to_string()).map(Value::into_owned),

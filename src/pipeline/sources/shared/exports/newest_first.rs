@@ -13,9 +13,8 @@ use crate::base::lexer::timestamp::{LineTime, parse_time, parse_time_prefix};
 use crate::base::sorting::SharedSort as _;
 use crate::pipeline::grammar::key_aliases::{KeyRole, role};
 use crate::pipeline::sources::shared::envelope::catalog::Form;
-use crate::pipeline::sources::shared::envelope::place::fields;
 use crate::pipeline::sources::shared::envelope::sampled_form::SampledForm;
-use crate::pipeline::sources::shared::envelope::text_fields::text_of;
+use crate::pipeline::sources::shared::envelope::text_fields::{flat_values, text_of};
 
 /// The lines that decide the order, and the first of them in which a time is sought.
 const SAMPLE_LINES: usize = 200;
@@ -37,8 +36,8 @@ impl TimePlace {
         if TimePlace::Start.read(row).is_some() {
             return vec![TimePlace::Start];
         }
-        let mut names = fields(row);
-        names.retain(|(_, found)| parse_time(&row[found.range.clone()]).is_some());
+        let mut names = flat_values(row);
+        names.retain(|(_, value)| parse_time(&value.text).is_some());
         names.shared_sort_by_key(|(name, _)| !matches!(role(name.as_bytes()), Some(KeyRole::Time(_))));
         names.into_iter().take(MAX_CANDIDATES).map(|(name, _)| TimePlace::Field(name)).collect()
     }
