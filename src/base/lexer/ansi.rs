@@ -3,10 +3,22 @@
 //! * Only the visible text remains; the raw record keeps the sequences.
 //! * Text without the escape byte is unchanged.
 
+use std::borrow::Cow;
+
 use memchr::{memchr, memchr3};
 
 /// The byte every code starts with.
 pub const ESC: u8 = 0x1b;
+
+/// The text without escape sequences.
+pub fn stripped(text: &[u8]) -> Cow<'_, [u8]> {
+    if memchr(ESC, text).is_none() {
+        return text.into();
+    }
+    let mut plain = Vec::new();
+    strip_into(text, &mut plain);
+    plain.into()
+}
 
 /// Appends `text` to `out` without its escape sequences.
 ///

@@ -21,8 +21,7 @@ fn later_levels(text: &[u8]) -> Vec<Option<Level>> {
     if memchr::memchr(b'\n', text).is_none() {
         return Vec::new();
     }
-    let mut plain = Vec::new();
-    ansi::strip_into(text, &mut plain);
+    let plain = ansi::stripped(text);
 
     let mut parsed = ParsedLine::default();
     let mut lines = split_lines(&plain).map(|line| line.strip_suffix(b"\r").unwrap_or(line)).peekable();
@@ -118,8 +117,7 @@ fn of_whole_line(text: &[u8]) -> Option<Level> {
         return None;
     }
 
-    let mut line = Vec::new();
-    ansi::strip_into(split_lines(text).next()?, &mut line);
+    let line = ansi::stripped(split_lines(text).next()?);
     if let Some(header) = python_rich::parse_header(&line) {
         return header.level;
     }

@@ -139,11 +139,11 @@ impl Form {
     /// The values of a row; `None` if it is of another form.
     pub fn frame<'a>(&self, row: &'a str) -> Option<Fields<'a>> {
         if !row.starts_with('{') {
-            let row = text_header::without_colours(row.to_owned());
-            return Some(text_header::fields_of(&row, self.text.as_ref()?.get())?.into_owned());
+            let pattern = self.text.as_ref()?.get();
+            return Some(text_header::fields_of(&text_header::without_colours(row), pattern)?.into_owned());
         }
 
-        let Value::Object(mut fields) = Value::parse_leniently(row.as_bytes())? else { return None };
+        let Value::Object(mut fields) = Value::parse_leniently(row)? else { return None };
         let is_framed = fields.take_member(FORM_MEMBER).is_some();
         (is_framed || self.json.as_deref() == Some("")).then_some(fields)
     }

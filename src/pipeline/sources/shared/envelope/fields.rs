@@ -68,12 +68,10 @@ impl<'a> Value<'a> {
         text[end..].trim_ascii().is_empty().then_some(value)
     }
 
-    /// Also accepts bytes that are not UTF-8, and what [`repair`] mends.
-    pub fn parse_leniently(text: &'a [u8]) -> Option<Value<'a>> {
-        simdutf8::basic::from_utf8(text).ok().and_then(Value::parse).or_else(|| {
-            let text = String::from_utf8_lossy(text).into_owned().into_bytes();
-            Value::parse(str::from_utf8(&repair(&text).unwrap_or(text)).ok()?).map(Value::into_owned)
-        })
+    /// Also accepts what [`repair`] mends.
+    pub fn parse_leniently(text: &'a str) -> Option<Value<'a>> {
+        Value::parse(text)
+            .or_else(|| Value::parse(str::from_utf8(&repair(text.as_bytes())?).ok()?).map(Value::into_owned))
     }
 
     /// Parses the value that a text starts with, and returns it with its end.

@@ -73,14 +73,6 @@ struct SampledRecord<'a> {
     own: Signs,
 }
 
-impl SampledRecord<'_> {
-    fn starts_with_level(&self) -> bool {
-        let mut plain = Vec::new();
-        ansi::strip_into(self.text, &mut plain);
-        formats::starts_with_level(plain.trim_ascii_start())
-    }
-}
-
 /// The evidence for one place.
 #[derive(Debug, Default)]
 struct Evidence {
@@ -628,8 +620,11 @@ fn find_prefix(records: &[SampledRecord<'_>]) -> Option<LinePlace> {
     }
     let understood =
         records.iter().filter(|record| record.own.level.is_some() || record.own.has_call).count();
+    let starts_with_level = |record: &SampledRecord<'_>| {
+        formats::starts_with_level(ansi::stripped(record.text).trim_ascii_start())
+    };
     let levelled =
-        records.iter().filter(|record| record.own.level.is_some() && record.starts_with_level()).count();
+        records.iter().filter(|record| record.own.level.is_some() && starts_with_level(record)).count();
     let is_varied = BTreeSet::from_iter(records.iter().filter_map(|record| record.own.level)).len() > 1;
     let has_own_format = is_varied && 2 * understood > records.len();
 
@@ -725,8 +720,7 @@ fn prefix_places() -> impl Iterator<Item = LinePlace> {
 fn is_constant_prefix(records: &[SampledRecord<'_>], place: &LinePlace) -> bool {
     let Some((first, _)) = place.split(records[0].text) else { return false };
     let parts = records.iter().map(|record| place.split(record.text));
-    let mut plain = Vec::new();
-    ansi::strip_into(first, &mut plain);
+    let plain = ansi::stripped(first);
     let words = Vec::from_iter(plain.split(|byte| !byte.is_ascii_alphabetic()).filter(|word| word.len() > 1));
 
     !words.is_empty()

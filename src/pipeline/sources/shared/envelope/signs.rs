@@ -24,8 +24,7 @@ pub(super) struct Signs {
 
 impl Signs {
     pub fn of(text: &[u8]) -> Signs {
-        let mut plain = Vec::new();
-        ansi::strip_into(text, &mut plain);
+        let plain = ansi::stripped(text);
         if plain.starts_with(b"{") {
             return Signs::of_document(&plain);
         }

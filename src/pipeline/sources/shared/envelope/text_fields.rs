@@ -27,7 +27,7 @@ pub(super) struct TextFields<'a> {
 /// The values of a JSON or logfmt record. The message of the latter is called `msg`.
 pub(super) fn of_record(row: &str) -> Option<TextFields<'_>> {
     if row.starts_with('{') {
-        let Value::Object(fields) = Value::parse_leniently(row.as_bytes())? else { return None };
+        let Value::Object(fields) = Value::parse_leniently(row)? else { return None };
         return Some(TextFields { fields, time: None });
     }
 

@@ -9,6 +9,7 @@ use super::catalog::Form;
 use super::fields::{Fields, Value};
 use crate::base::event::Level;
 use crate::base::lexer::ansi;
+use crate::base::lexer::short_text::lossy_str;
 
 /// The lines that may precede an export, such as a prompt or a command's messages.
 pub(crate) const MAX_LEADING_LINES: usize = 3;
@@ -25,18 +26,13 @@ pub(crate) fn is_title(form: &Form, line: &str) -> bool {
 }
 
 /// Removes the colours of a header. `parse` would remove those of the line anyway.
-pub(crate) fn without_colours(text: String) -> String {
-    if !text.contains(char::from(ansi::ESC)) {
-        return text;
-    }
-    let mut plain = Vec::new();
-    ansi::strip_into(text.as_bytes(), &mut plain);
-    String::from_utf8_lossy(&plain).into_owned()
+pub(crate) fn without_colours(text: &str) -> String {
+    lossy_str(&ansi::stripped(text.as_bytes())).into_owned()
 }
 
 /// Whether one of the first lines has the form, and so does every other one that starts with the same date and `T`.
 pub(crate) fn fits(head: &str, pattern: &Regex, form: &Form) -> bool {
-    let head = &without_colours(head.to_owned());
+    let head = &without_colours(head);
     let lines = head.lines().skip_while(|line| is_title(form, line)).take(SAMPLE_LINES);
     let Some(first) = lines.clone().take(MAX_LEADING_LINES + 1).position(|line| pattern.is_match(line))
     else {

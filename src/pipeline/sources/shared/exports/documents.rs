@@ -3,11 +3,11 @@
 //! Only the objects and lists on the way to the records are walked. Every other value is read whole, up to
 //! [`MAX_RECORD`].
 
+use std::borrow::Cow;
 use std::io::{self, BufRead};
 
 use super::pieces::{MAX_RECORD, Piece, PieceSink, decode_text, read_line, too_long};
 use crate::base::lexer::json_nesting::{ByteRole, Nesting};
-use crate::pipeline::sources::shared::decode::mention_invalid_bytes;
 use crate::pipeline::sources::shared::envelope::catalog::Form;
 use crate::pipeline::sources::shared::envelope::fields::{Fields, Value};
 use crate::pipeline::sources::shared::envelope::layout::Part;
@@ -273,10 +273,10 @@ impl Walk<'_> {
 }
 
 fn parse(text: &[u8]) -> Option<Value<'_>> {
-    if simdutf8::basic::from_utf8(text).is_err() {
-        mention_invalid_bytes("an export");
+    match decode_text(text) {
+        Cow::Borrowed(text) => Value::parse_leniently(text),
+        Cow::Owned(text) => Value::parse_leniently(&text).map(Value::into_owned),
     }
-    Value::parse_leniently(text)
 }
 
 fn to_record<'a>(value: Value<'a>, form: &'a Form) -> Option<Fields<'a>> {

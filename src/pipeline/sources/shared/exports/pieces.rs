@@ -55,7 +55,7 @@ pub(super) fn read_line(input: &mut dyn BufRead, text: &mut Vec<u8>) -> io::Resu
 
 /// Removes the line end, and replaces the bytes that are not UTF-8.
 pub(super) fn decode_text(text: &[u8]) -> Cow<'_, str> {
-    if let Ok(text) = str::from_utf8(text) {
+    if let Ok(text) = simdutf8::basic::from_utf8(text) {
         return text.trim_end_matches(['\r', '\n']).into();
     }
 

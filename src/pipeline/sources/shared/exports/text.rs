@@ -19,7 +19,7 @@ pub(super) fn read(
     let mut bytes = Vec::new();
     let mut fields = Fields::default();
     while read_line(input, &mut bytes)? {
-        let line = without_colours(decode_text(&std::mem::take(&mut bytes)).into_owned());
+        let line = without_colours(&decode_text(&std::mem::take(&mut bytes)));
         if let Some(found) = fields_of(&line, pattern) {
             fields = found;
         } else if fields.is_empty() {

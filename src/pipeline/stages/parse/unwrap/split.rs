@@ -93,7 +93,9 @@ impl Splitter {
         let Some(opened) = form.open(row, &mut self.unwrapper) else {
             // A line without a header belongs to the last one.
             match (with_headers, state.unwrap.last_header.clone()) {
-                (Some(_), Some((origin, time))) => lend(batch, at, origin, time),
+                (Some(_), Some((last, time))) => {
+                    lend(batch, at, &last, last.wrapping, last.envelope.clone(), time)
+                }
                 (Some(listed), None) if is_title(listed, row) => set_line(batch, at, Span::EMPTY),
                 _ => {}
             }
@@ -106,13 +108,13 @@ impl Splitter {
         set_time(batch, &mut clock, opened.time, &mut state.envelope_clock, zone);
         let time = clock.timestamp;
 
-        let origin = if form.listed.is_some() && is_counted(state, form, &opened) {
+        let (server, marks, envelope) = if form.listed.is_some() && is_counted(state, form, &opened) {
             let mut line = Vec::new();
             opened.write_as_export(time, &mut line);
             let line = batch.text.push(&line);
             set_line(batch, at, line);
-            let wrapping = Some(Wrapping::Envelope(EnvelopeMarks::default()));
-            SharedOrigin { wrapping, ..SharedOrigin::clone(batch.origin(&batch.rows[at])) }
+            let own = &batch.origins[usize::from(batch.rows[at].origin)];
+            (own.clone(), EnvelopeMarks::default(), own.envelope.clone())
         } else {
             // `extract` reads an error only in a record that has a message.
             let is_bare_error =
@@ -131,19 +133,13 @@ impl Splitter {
                 named_time: (form.named.time.is_some() && time != NO_TIME).then_some(time),
                 has_borrowed_time: form.layout().is_inferred && batch.rows[at].engine_time == NO_TIME,
             };
-            let server = SharedOrigin::clone(&self.server_of(&found.origin, batch, at, form));
-            SharedOrigin {
-                envelope: opened.into_envelope(),
-                wrapping: Some(Wrapping::Envelope(marks)),
-                ..server
-            }
+            (self.server_of(&found.origin, batch, at, form), marks, opened.into_envelope())
         };
 
-        let origin = Arc::new(origin);
+        lend(batch, at, &server, Some(Wrapping::Envelope(marks)), envelope, time);
         if with_headers.is_some() {
-            state.unwrap.last_header = Some((origin.clone(), time));
+            state.unwrap.last_header = batch.origins.last().map(|origin| (origin.clone(), time));
         }
-        lend(batch, at, origin, time);
     }
 
     /// A server that a prefix or a container names outranks the envelope's, unless the user has chosen that.
@@ -208,12 +204,19 @@ fn set_line(batch: &mut Batch, at: usize, line: Span) {
 }
 
 /// Gives a row the origin and the time of an envelope. That time acts like a container engine's, unless the row has one.
-fn lend(batch: &mut Batch, at: usize, origin: Arc<SharedOrigin>, time: Nanos) {
+fn lend(
+    batch: &mut Batch,
+    at: usize,
+    server: &SharedOrigin,
+    wrapping: Option<Wrapping>,
+    envelope: String,
+    time: Nanos,
+) {
     let is_last = batch.origins.last().is_some_and(|last| {
-        last.wrapping == origin.wrapping && last.envelope == origin.envelope && last.origin == origin.origin
+        last.wrapping == wrapping && last.envelope == envelope && last.origin == server.origin
     });
     if !is_last {
-        batch.origins.push(origin);
+        batch.origins.push(Arc::new(SharedOrigin { envelope, wrapping, ..server.clone() }));
     }
 
     let row = &mut batch.rows[at];
