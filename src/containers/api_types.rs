@@ -260,7 +260,7 @@ mod tests {
         }
         check::<VersionInfo, models::SystemVersion>(r#"{"Components":[{"Name":"Engine"}]}"#);
         check::<ContainerSummary, models::ContainerSummary>(r#"{"State":"initialized"}"#);
-        check::<ContainerDetails, models::ContainerInspectResponse>(r#"{"State":{"Status":"stopped"}}"#);
+        check::<ContainerDetails, models::ContainerInspectResponse>(r#"{"State":{"Status":"initialized"}}"#);
         check::<EventLine, models::EventMessage>(r#"{"Type":"pod","Action":"start"}"#);
     }
 }
