@@ -5,6 +5,7 @@ pub mod batch_counts;
 pub mod compose;
 pub mod demand;
 pub mod envelope;
+pub mod envelope_marks;
 pub mod error_class;
 pub mod field;
 mod file_lead;

@@ -6,4 +6,3 @@ pub mod formats;
 pub(crate) mod key_aliases;
 pub(crate) mod level_scale;
 pub(crate) mod line_shape;
-pub(crate) mod python_rich;

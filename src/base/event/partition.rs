@@ -119,7 +119,7 @@ pub enum Wrapping {
     },
     /// A row of a shipper or a log service, in which `parse` has found the line.
     #[serde(rename = "Inferred")]
-    Envelope(super::envelope::EnvelopeMarks),
+    Envelope(super::envelope_marks::EnvelopeMarks),
 }
 
 impl SharedOrigin {

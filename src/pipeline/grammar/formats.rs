@@ -21,6 +21,7 @@ pub(crate) mod logfmt;
 mod message;
 mod node;
 pub(crate) mod pairs;
+pub(crate) mod python_rich;
 mod registry;
 mod relayed_level;
 mod rust;

@@ -6,7 +6,7 @@
 //! * A joined record is limited in bytes and lines. An oversized record is split, flagged and counted.
 //!
 //! [`multiline`] groups lines using the rules in [`continuation`]. [`record`] parses each record with [`json`],
-//! [`python_rich`](crate::pipeline::grammar::python_rich), [`formats`] or a [`custom_pattern`].
+//! [`python_rich`](crate::pipeline::grammar::formats::python_rich), [`formats`] or a [`custom_pattern`].
 
 mod continuation;
 mod custom_pattern;
@@ -25,6 +25,7 @@ mod single_field;
 mod state;
 mod time_guesses;
 mod unwrap;
+mod unwrap_decision;
 
 use std::cell::RefCell;
 use std::sync::{Arc, OnceLock};
@@ -57,7 +58,9 @@ use custom_pattern::{PatternError, PatternRule};
 use multiline::{MultilineBatch, MultilineScratch};
 use settings::ParseFormat;
 use time_guesses::TimeGuesses;
-use unwrap::Unwrap;
+use unwrap::complete::complete;
+use unwrap::split::split;
+use unwrap_decision::Unwrap;
 
 /// Registry entry for the stage.
 pub const KIND: StageKind = StageKind {
@@ -334,7 +337,7 @@ impl Parse {
     /// Completes the parsed rows from `first` on with what surrounded their lines.
     fn add_envelopes(&self, state: &mut ParseState, batch: &mut Batch, first: usize) {
         let known = TimeGuesses::of(state);
-        unwrap::complete(state, batch, first, self.zone);
+        complete(state, batch, first, self.zone);
         TimeGuesses::of(state).warn_of_new(known, &batch.partition.name);
         // A container's log is no service's, and a field that the user has named decides.
         let is_automatic = self.unwrap.as_ref().is_some_and(|unwrap| unwrap.named.level.is_none());
@@ -458,7 +461,7 @@ impl Scan for Parse {
         }
         if let Some(unwrap) = &self.unwrap {
             let known = TimeGuesses::of(state);
-            unwrap::split(self, unwrap, state, batch);
+            split(self, unwrap, state, batch);
             TimeGuesses::of(state).warn_of_new(known, &batch.partition.name);
         }
         self.with_batch(state, batch, now, |work| work.apply());

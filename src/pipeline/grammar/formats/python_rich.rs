@@ -6,11 +6,11 @@
 
 use unicode_width::UnicodeWidthStr;
 
-use super::formats::{self, LineTime};
-use super::line_shape::{indent, trim_end};
+use super::{LineTime, starts_with_level};
 use crate::base::event::{Level, json};
 use crate::base::lexer::short_text::find_outside;
 use crate::base::lexer::timestamp;
+use crate::pipeline::grammar::line_shape::{indent, starts_box, trim_end};
 
 /// Prefix of FastMCP's tool exception report, which it logs through a handler without a level column.
 pub const BARE_ERROR: &[u8] = b"Error calling tool '";
@@ -61,7 +61,7 @@ pub fn parse_header(line: &[u8]) -> Option<RichHeader> {
             Some(RichHeader { time, level: Some(level), column: column as u16, text: column as u16 + 9 })
         }
         // Without a level column, only the padding to console width distinguishes Rich from other bracketed formats.
-        (Some(_), None) if is_padded(line) && !is_monolog(rest) && !formats::starts_with_level(rest) => {
+        (Some(_), None) if is_padded(line) && !is_monolog(rest) && !starts_with_level(rest) => {
             Some(RichHeader { time, level: None, column: column as u16, text: column as u16 })
         }
         // If the time is blank too, only FastMCP's own message can be recognised, by its wording.
@@ -228,7 +228,7 @@ enum ColumnBreak {
 }
 
 fn classify_break(before: &[u8], after: &[u8], width: usize) -> ColumnBreak {
-    let drawn = |line: &[u8]| super::line_shape::starts_box(line.trim_ascii_start());
+    let drawn = |line: &[u8]| starts_box(line.trim_ascii_start());
     if drawn(after) || drawn(before) {
         return ColumnBreak::Newline;
     }

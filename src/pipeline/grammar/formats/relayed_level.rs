@@ -6,10 +6,9 @@
 use std::ops::Range;
 
 use super::scanner::{LetterCase, level_at, word_end};
-use super::{ParsedLine, own_level, parse_time_prefix};
+use super::{ParsedLine, own_level, parse_time_prefix, python_rich};
 use crate::base::event::Level;
 use crate::base::lexer::client_entry::editor_line;
-use crate::pipeline::grammar::python_rich;
 
 /// Replaces the mark of a parsed record by the level of the line that it relays, if any.
 pub(super) fn replace_mark(record: &[u8], parsed: &mut ParsedLine) {

@@ -37,11 +37,11 @@ use super::line_prefix::may_have_prefix;
 use crate::base::event::Level;
 use crate::base::lexer::literals;
 use crate::pipeline::grammar::formats;
+use crate::pipeline::grammar::formats::python_rich;
 use crate::pipeline::grammar::line_shape::{
     indent, is_blank, is_documented_tool_line, is_exception, is_frame, is_go_function, is_goroutine,
     is_labelled, is_python_warning, is_script_line, starts_box, trim_end,
 };
-use crate::pipeline::grammar::python_rich;
 
 /// Maximum number of weak continuation lines.
 const MAX_WEAK_LINES: u16 = 200;

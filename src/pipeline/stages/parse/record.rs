@@ -23,10 +23,10 @@ use crate::base::event::{
 };
 use crate::base::lexer::short_text::split_lines;
 use crate::pipeline::grammar::formats;
+use crate::pipeline::grammar::formats::python_rich;
 use crate::pipeline::grammar::formats::{FieldValue, LineTime, ParsedLine, logfmt};
 use crate::pipeline::grammar::level_scale::LevelScale;
 use crate::pipeline::grammar::line_shape::{self, trim_end};
-use crate::pipeline::grammar::python_rich;
 
 mod disconnect;
 mod klog_values;

@@ -5,8 +5,7 @@ use super::record::{analyse_first_line, level_from_prefix};
 use crate::base::event::{Batch, Cell, Field, Level, RecordField, Row, RowFlags, Span, json};
 use crate::base::lexer::ansi;
 use crate::base::lexer::short_text::split_lines;
-use crate::pipeline::grammar::formats::{self, ParsedLine, logfmt, own_level};
-use crate::pipeline::grammar::python_rich;
+use crate::pipeline::grammar::formats::{self, ParsedLine, logfmt, own_level, python_rich};
 use crate::pipeline::stages::fields::record_fields;
 
 /// A record whose key starts so reports an error of its own, whatever its message quotes.

@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use super::continuation::{ContinuationState, SavedContinuation};
 use super::joined_rows::JoinedRows;
-use super::unwrap::{SavedDecision, UnwrapState};
+use super::unwrap_decision::{SavedDecision, UnwrapState};
 use crate::base::event::level::LevelScales;
 use crate::base::event::time_resolution::ZoneState;
 use crate::base::event::{

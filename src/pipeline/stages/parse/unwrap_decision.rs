@@ -1,20 +1,11 @@
-//! Unwraps the rows of a shipper or a log service as they arrive, with the [unwrapper](crate::pipeline::sources::shared::envelope).
-//!
-//! * The first rows of each origin decide their form.
-//! * [`mod@split`] narrows the rows to their lines, which `parse` then joins and parses like a bare log.
-//! * [`mod@complete`] gives each record the level, the stream and the other fields of its envelope.
+//! Decides the [form](SampledForm) of each origin's rows by the first of them, and keeps it.
 
-mod complete;
 mod spared;
-mod split;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-
-pub(super) use complete::complete;
-pub(super) use split::split;
 
 use super::origin_hash::origin_hash;
 use crate::base::event::envelope::EnvelopeFields;
@@ -50,7 +41,7 @@ pub(super) struct Unwrap {
 }
 
 impl Unwrap {
-    fn is_automatic(&self) -> bool {
+    pub(super) fn is_automatic(&self) -> bool {
         self.named == EnvelopeFields::default()
     }
 }
@@ -58,24 +49,24 @@ impl Unwrap {
 /// The decisions of one partition. A restart keeps the forms, and takes a new sample of an ordinary log.
 #[derive(Clone, Debug, Default)]
 pub struct UnwrapState {
-    decisions: Vec<Arc<Decision>>,
+    pub(super) decisions: Vec<Arc<Decision>>,
     /// The servers whose rows after the sample have had the counts of mcpp's sinks.
-    counted: Arc<BTreeSet<String>>,
+    pub(super) counted: Arc<BTreeSet<String>>,
     /// The origin and the time in the last header of a text.
-    last_header: Option<(Arc<SharedOrigin>, Nanos)>,
+    pub(super) last_header: Option<(Arc<SharedOrigin>, Nanos)>,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Decision {
+pub(super) struct Decision {
     /// The hash of an origin, which is odd, or of the keys that the records of several have, which is even.
     origin: u64,
     /// `None` for an ordinary log.
-    form: Option<Arc<SampledForm>>,
+    pub(super) form: Option<Arc<SampledForm>>,
     /// `None` once the decision is final.
     sample: Option<Vec<Vec<u8>>>,
     is_restored: bool,
     /// Set if the lines are rows of CSV, which are framed first.
-    table: Option<Arc<Columns>>,
+    pub(super) table: Option<Arc<Columns>>,
 }
 
 /// A decision in the saved state.
@@ -147,7 +138,7 @@ impl UnwrapState {
     }
 
     /// The form of the batch's log, if that has only one origin.
-    fn only_form(&self, batch: &Batch) -> Option<&SampledForm> {
+    pub(super) fn only_form(&self, batch: &Batch) -> Option<&SampledForm> {
         let [only] = &self.decisions[..] else { return None };
         if only.form.is_some() && only.origin == origin_hash(&batch.origins[0].origin) {
             only.form.as_deref()
@@ -258,13 +249,13 @@ fn warn_of_undecided(rows: &[&[u8]], form: Option<&SampledForm>, named: &Envelop
 }
 
 /// Whether a row is text that its source has not parsed.
-fn is_record(row: &Row) -> bool {
+pub(super) fn is_record(row: &Row) -> bool {
     row.alive() && !row.flags.has(RowFlags::EMITTED) && !row.flags.has(RowFlags::OTLP)
 }
 
 /// Which decision applies to the records of an origin.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Scope {
+pub(super) enum Scope {
     /// None, because their source has unwrapped them or they need no unwrapping.
     Unwrapped,
     Own(u16),
@@ -273,7 +264,12 @@ enum Scope {
 }
 
 /// The index of a row's decision.
-fn decision_of(state: &mut UnwrapState, scopes: &[Scope], batch: &Batch, row: &Row) -> Option<u16> {
+pub(super) fn decision_of(
+    state: &mut UnwrapState,
+    scopes: &[Scope],
+    batch: &Batch,
+    row: &Row,
+) -> Option<u16> {
     match scopes[usize::from(row.origin)] {
         Scope::Own(index) if is_record(row) => Some(index),
         Scope::Shared if is_record(row) => state.shared_index(batch.text.plain(row.raw, &mut Vec::new())),
@@ -282,7 +278,7 @@ fn decision_of(state: &mut UnwrapState, scopes: &[Scope], batch: &Batch, row: &R
 }
 
 /// Adds a batch to the open samples. Returns the scope of each of its origins.
-fn decide(state: &mut UnwrapState, batch: &Batch, unwrap: &Unwrap) -> Vec<Scope> {
+pub(super) fn decide(state: &mut UnwrapState, batch: &Batch, unwrap: &Unwrap) -> Vec<Scope> {
     let is_automatic = unwrap.is_automatic();
     let mut scopes = Vec::with_capacity(batch.origins.len());
     for shared in &batch.origins {

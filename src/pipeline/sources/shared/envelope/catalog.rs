@@ -9,7 +9,6 @@ use serde::Deserialize;
 
 use super::fields::{Fields, Value};
 use super::layout::{EnvelopeLayout, NamesByPart, Part};
-use super::text_header;
 use crate::base::config::{Diags, document};
 use crate::base::event::Field;
 use crate::base::event::field::aliases_of;
@@ -134,18 +133,6 @@ impl Form {
             (None, Some("")) => self.name.as_str().into(),
             (None, list) => format!("{}:{}", self.name, list.unwrap_or("table")).into(),
         }
-    }
-
-    /// The values of a row; `None` if it is of another form.
-    pub fn frame<'a>(&self, row: &'a str) -> Option<Fields<'a>> {
-        if !row.starts_with('{') {
-            let pattern = self.text.as_ref()?.get();
-            return Some(text_header::fields_of(&text_header::without_colours(row), pattern)?.into_owned());
-        }
-
-        let Value::Object(mut fields) = Value::parse_leniently(row)? else { return None };
-        let is_framed = fields.take_member(FORM_MEMBER).is_some();
-        (is_framed || self.json.as_deref() == Some("")).then_some(fields)
     }
 
     /// Whether each line is a record, so that it can be read as it arrives.

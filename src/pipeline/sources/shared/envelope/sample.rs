@@ -19,7 +19,7 @@ use super::place::{LinePlace, Padding, SEPARATORS, prefix_shape};
 use super::sampled_form::SampledForm;
 use super::service_prefix::names_servers;
 use super::signs::{Signs, level_of_document};
-use super::text_fields::{FlatValue, flat_values};
+use super::text_fields::{FlatValue, flat_values, of_form};
 use super::text_header::{self, MAX_LEADING_LINES};
 use super::unwrapper::Unwrapper;
 use crate::base::event::envelope::EnvelopeFields;
@@ -265,7 +265,7 @@ impl SampledForm {
 /// The rows of a form, without its service's structure.
 fn open_all(sample: &[&[u8]], form: &Form) -> Vec<Fields<'static>> {
     let open =
-        |row: &&[u8]| Some(Parts::open(form.frame(&lossy_str(row))?, &form.layout).fields.into_owned());
+        |row: &&[u8]| Some(Parts::open(of_form(&lossy_str(row), form)?, &form.layout).fields.into_owned());
     sample.iter().filter_map(open).collect()
 }
 

@@ -15,7 +15,8 @@ use super::service_prefix::ServicePrefix;
 use super::signs::Signs;
 use super::text_fields::{self, TextFields};
 use super::unwrapper::{OriginNames, Unwrapped, Unwrapper};
-use crate::base::event::envelope::{EnvelopeFields, LevelClaim};
+use crate::base::event::envelope::EnvelopeFields;
+use crate::base::event::envelope_marks::LevelClaim;
 use crate::base::event::{Level, OutputStream};
 use crate::base::lexer::export_line::is_whole_export_line;
 use crate::base::lexer::timestamp::LineTime;
@@ -154,7 +155,7 @@ impl SampledForm {
 
     fn frame<'a>(&self, row: &'a str) -> Option<TextFields<'a>> {
         if let Some(form) = self.listed_form() {
-            return Some(TextFields { fields: form.frame(row)?, time: None });
+            return Some(TextFields { fields: text_fields::of_form(row, form)?, time: None });
         }
 
         let (mut framed, start) = match self.lines.first()? {

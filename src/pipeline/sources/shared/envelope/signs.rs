@@ -3,10 +3,10 @@
 use super::text_fields::text_of;
 use crate::base::event::{Level, json};
 use crate::base::lexer::ansi;
-use crate::pipeline::grammar::formats::{self, ParsedLine, logfmt, own_level};
+use crate::pipeline::grammar::formats::{self, ParsedLine, logfmt, own_level, python_rich};
 use crate::pipeline::grammar::key_aliases::{KeyRole, role};
 use crate::pipeline::grammar::level_scale::{LevelScale, level_word};
-use crate::pipeline::grammar::{line_shape, python_rich};
+use crate::pipeline::grammar::line_shape;
 
 /// The shortest message that makes a text with a time, but no level, a log line. A zone's name is shorter.
 const MIN_MESSAGE_LEN: usize = 8;

@@ -2,8 +2,10 @@
 
 use std::ops::Range;
 
+use super::catalog::{FORM_MEMBER, Form};
 use super::fields::{Fields, Value};
 use super::place::SEPARATORS;
+use super::text_header::{fields_of, without_colours};
 use crate::base::lexer::escape::unescape_into;
 use crate::base::lexer::short_text::lossy_str;
 use crate::pipeline::grammar::formats::{self, FieldValue, LineTime, ParsedLine, logfmt, parse_time_prefix};
@@ -22,6 +24,17 @@ pub(crate) struct FlatValue {
 pub(super) struct TextFields<'a> {
     pub fields: Fields<'a>,
     pub time: Option<LineTime>,
+}
+
+/// The values of a row that has a form of the catalog; `None` if it is of another.
+pub(super) fn of_form<'a>(row: &'a str, form: &Form) -> Option<Fields<'a>> {
+    if !row.starts_with('{') {
+        return Some(fields_of(&without_colours(row), form.text.as_ref()?.get())?.into_owned());
+    }
+
+    let mut fields = of_record(row)?.fields;
+    let is_framed = fields.take_member(FORM_MEMBER).is_some();
+    (is_framed || form.json.as_deref() == Some("")).then_some(fields)
 }
 
 /// The values of a JSON or logfmt record. The message of the latter is called `msg`.

@@ -3,8 +3,8 @@
 use super::super::record::level_of_fields;
 use super::super::row_level;
 use super::super::state::ParseState;
-use super::is_record;
-use crate::base::event::envelope::{EnvelopeMarks, LevelClaim};
+use super::super::unwrap_decision::is_record;
+use crate::base::event::envelope_marks::{EnvelopeMarks, LevelClaim};
 use crate::base::event::time_resolution::{DefaultZone, set_time};
 use crate::base::event::{Batch, Cell, Field, Level, NO_TIME, OutputStream, Row, RowFlags, Value, Wrapping};
 use crate::base::lexer::short_text::split_lines;

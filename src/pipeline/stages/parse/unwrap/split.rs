@@ -7,8 +7,8 @@ use rustc_hash::{FxBuildHasher, FxHashMap};
 
 use super::super::Parse;
 use super::super::state::ParseState;
-use super::{Unwrap, decide, decision_of};
-use crate::base::event::envelope::{EnvelopeMarks, LevelClaim};
+use super::super::unwrap_decision::{Unwrap, decide, decision_of};
+use crate::base::event::envelope_marks::{EnvelopeMarks, LevelClaim};
 use crate::base::event::time_resolution::{DefaultZone, set_time};
 use crate::base::event::{Batch, Identity, NO_TIME, Nanos, Origin, Row, SharedOrigin, Span, Wrapping};
 use crate::base::lexer::short_text::lossy_str;
