@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Mutex;
 
 use bollard::errors::Error;
-use bollard::{BollardRequest, Docker};
+use bollard::{BollardRequest, ClientVersion, Docker};
 use hyper::header::{HOST, HeaderValue};
 
 use super::connect::{Socket, handshake};
@@ -79,11 +79,11 @@ impl Client {
         let (sender, connection) = handshake(socket, limit).await?;
         // The task ends when the sender and the response are dropped.
         tasks::spawn(connection.with_upgrades());
-        let (sender, api) = (Mutex::new(sender), self.api());
+        let sender = Mutex::new(sender);
         let transport = move |mut request: BollardRequest| {
-            // bollard builds an absolute URL without the API version.
+            // bollard builds an absolute URL, which only a proxy expects.
             let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
-            *request.uri_mut() = format!("/v{api}{path}").parse().expect("a prefix keeps a path valid");
+            *request.uri_mut() = path.parse().expect("a path is a URL");
             request.headers_mut().insert(HOST, HeaderValue::from_static("engine"));
             if let Some(body) = &body {
                 *request.body_mut() = bollard::body_full(body.clone().into());
@@ -91,11 +91,8 @@ impl Client {
             let response = sender.lock().expect("sending does not panic").send_request(request);
             async { Ok(response.await?) }
         };
-        Docker::connect_with_custom_transport(
-            transport,
-            Some("http://engine"),
-            u64::MAX,
-            bollard::API_DEFAULT_VERSION,
-        )
+        let api = self.api();
+        let version = ClientVersion { major_version: api.major as usize, minor_version: api.minor as usize };
+        Docker::connect_with_custom_transport(transport, Some("http://engine"), u64::MAX, &version)
     }
 }
