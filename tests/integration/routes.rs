@@ -338,22 +338,13 @@ fn unknown_members_change_no_event_and_no_account() {
 }
 
 #[test]
-fn a_stream_that_lags_behind_changes_no_duration() {
-    let durations = |events: Vec<Value>| {
-        let timed = events.into_iter().filter(|event| event.get("tool_duration_ms").is_some());
-        sorted(Vec::from_iter(
-            timed.map(|event| json!({ "tool": event["tool"], "ms": event["tool_duration_ms"] })),
-        ))
-    };
-    for name in ["fastmcp2/stdio-basicconfig", "mcp-sdk1/stdio-default"] {
-        let dir = test_dir();
+fn a_recording_of_a_stdio_server_gives_the_same_calls_by_every_route() {
+    for name in ["fastmcp2/stdio-basicconfig", "mcp-sdk1/stdio-default", "rmcp/stdio-stderr-debug"] {
         let log = fs::read_to_string(format!("fixtures/samples/{name}.wire.log")).unwrap();
-        let path = write_file(dir.path(), "shop.log", &log);
-        let read = durations(mcpp(["logs", "--format=json", "--file", &path]).output().json());
-        let forwarded =
-            mcpp(["run", "--once", &write_file(dir.path(), "app.yaml", PIPELINE)]).output().json();
+        let events = read_as_file_and_pipe("shop.log", log.as_bytes());
+        let timed = events.iter().filter(|event| event.get("tool_duration_ms").is_some());
 
-        assert!(read.len() >= 8, "{name}");
-        assert_eq!(durations(forwarded), read, "{name}");
+        assert!(timed.count() >= 8, "{name}");
+        assert_growing_gives(&log, &events);
     }
 }

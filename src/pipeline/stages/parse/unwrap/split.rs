@@ -10,7 +10,9 @@ use super::super::state::ParseState;
 use super::super::unwrap_decision::{Unwrap, decide, decision_of};
 use crate::base::event::envelope_marks::{EnvelopeMarks, LevelClaim};
 use crate::base::event::time_resolution::{DefaultZone, set_time};
-use crate::base::event::{Batch, Identity, NO_TIME, Nanos, Origin, Row, SharedOrigin, Span, Wrapping};
+use crate::base::event::{
+    Batch, Identity, NO_TIME, Nanos, Origin, OutputStream, Row, SharedOrigin, Span, Wrapping,
+};
 use crate::base::lexer::short_text::lossy_str;
 use crate::pipeline::sources::shared::envelope::sampled_form::{OpenedRow, SampledForm};
 use crate::pipeline::sources::shared::envelope::stored_event::Provenance;
@@ -124,9 +126,13 @@ impl Splitter {
             set_line(batch, at, line);
 
             let found = &opened.found;
+            // Each stream is a writer. But a recorded protocol message ends the record on stderr, which must not follow it.
+            let is_message = !form.prefixes.is_empty()
+                && opened.line().starts_with('{')
+                && opened.line().contains("\"jsonrpc\"");
+            let stream = if is_message { OutputStream::Stderr } else { found.stream };
             let marks = EnvelopeMarks {
-                // Each stream is a writer.
-                writer: (found.writer ^ found.stream as u64) as u32,
+                writer: (found.writer ^ stream as u64) as u32,
                 stream: found.stream,
                 level: found.level,
                 claim: found.level.map_or(LevelClaim::Fallback, |level| form.claim_of(level)),
