@@ -5,7 +5,8 @@ use std::sync::Mutex;
 
 use bollard::errors::Error;
 use bollard::{BollardRequest, ClientVersion, Docker};
-use hyper::header::{HOST, HeaderValue};
+use hyper::StatusCode;
+use hyper::header::{CONTENT_TYPE, HOST, HeaderValue};
 
 use super::connect::{Socket, handshake};
 use super::{Client, ClientError};
@@ -14,6 +15,8 @@ use crate::base::telemetry::error_chain;
 
 /// bollard buffers responses without a limit, so the connection ends after this many bytes.
 const MAX_RESPONSE_BYTES: u64 = 4 << 20;
+
+const FRAMED_OUTPUT: &str = "application/vnd.docker.multiplexed-stream";
 
 impl Client {
     /// Makes one request with bollard. `path` names it in errors.
@@ -89,7 +92,15 @@ impl Client {
                 *request.body_mut() = bollard::body_full(body.clone().into());
             }
             let response = sender.lock().expect("sending does not panic").send_request(request);
-            async { Ok(response.await?) }
+            async {
+                let mut response = response.await?;
+                // mcpp attaches to nothing that has a terminal. Podman and older Docker do not say that such output has frames,
+                // and bollard would ask on this connection, which is taken.
+                if response.status() == StatusCode::SWITCHING_PROTOCOLS {
+                    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(FRAMED_OUTPUT));
+                }
+                Ok(response)
+            }
         };
         let api = self.api();
         let version = ClientVersion { major_version: api.major as usize, minor_version: api.minor as usize };

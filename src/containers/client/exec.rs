@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bollard::container::LogOutput;
 use bollard::errors::Error;
-use bollard::exec::StartExecResults;
+use bollard::exec::{StartExecOptions, StartExecResults};
 use bollard::models::ExecConfig;
 use futures_util::{Stream, StreamExt as _};
 use tokio::io::{AsyncWrite, AsyncWriteExt as _};
@@ -51,7 +51,9 @@ impl Client {
         };
         let path = format!("/containers/{id}/exec");
         let exec = self.with_bollard(&path, async |docker| docker.create_exec(id, config).await).await?;
-        self.stream_with_bollard(&path, async |docker| match docker.start_exec(&exec.id, None).await? {
+        // Without options, bollard makes a second request.
+        let options = Some(StartExecOptions::default());
+        self.stream_with_bollard(&path, async |docker| match docker.start_exec(&exec.id, options).await? {
             StartExecResults::Attached { input, output } => Ok(Exec { id: exec.id.clone(), input, output }),
             StartExecResults::Detached => Err(io::Error::other("the command is not attached").into()),
         })

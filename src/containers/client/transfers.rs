@@ -8,9 +8,7 @@ use std::time::Duration;
 use bollard::auth::DockerCredentials;
 use bollard::container::LogOutput;
 use bollard::errors::Error;
-use bollard::query_parameters::{
-    AttachContainerOptions, CreateImageOptions, LogsOptions, UploadToContainerOptions,
-};
+use bollard::query_parameters::{AttachContainerOptions, CreateImageOptions, UploadToContainerOptions};
 use futures_util::{Stream, StreamExt};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -24,6 +22,9 @@ const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Size limit for the kept part of a container's standard error.
 const MAX_STDERR_BYTES: usize = 64 << 10;
+
+/// Limit on the last lines of a log.
+const MAX_LAST_LINES_BYTES: usize = 4 << 20;
 
 impl Client {
     /// Pulls an image with a tag or digest. `progress` receives the bytes downloaded and the total that is known so far.
@@ -135,23 +136,28 @@ impl Client {
 
     /// The last lines of the container's log, as far as they can be read.
     pub async fn last_lines(&self, id: &str, count: usize) -> Vec<String> {
-        let mut text = Vec::new();
-        let options =
-            LogsOptions { stdout: true, stderr: true, tail: count.to_string(), ..Default::default() };
-        let read = self
-            .with_bollard(&format!("/containers/{id}/logs"), async |docker| {
-                let mut pieces = docker.logs(id, Some(options));
-                while let Some(piece) = next(&mut pieces).await? {
-                    text.extend(piece.into_bytes());
-                }
-                Ok(())
-            })
-            .await;
-        if let Err(error) = read {
-            tracing::debug!(%error, "cannot read the last lines");
-        }
-        String::from_utf8_lossy(&text).lines().map(str::to_owned).collect()
+        let path = format!("/containers/{}/logs?stdout=1&stderr=1&tail={count}", percent_encode(id));
+        let body = match self.get(&path, ReadTimeout::Enabled).await {
+            Ok(mut body) => body.read_start(MAX_LAST_LINES_BYTES).await,
+            Err(error) => {
+                tracing::debug!(%error, "cannot read the last lines");
+                return Vec::new();
+            }
+        };
+        String::from_utf8_lossy(&without_frames(&body)).lines().map(str::to_owned).collect()
     }
+}
+
+/// The text of a log. That of a container with a terminal has no frames.
+fn without_frames(mut log: &[u8]) -> Vec<u8> {
+    let mut text = Vec::new();
+    while let [0..=2, 0, 0, 0, a, b, c, d, rest @ ..] = log {
+        let length = u32::from_be_bytes([*a, *b, *c, *d]) as usize;
+        text.extend_from_slice(rest.get(..length).unwrap_or(rest));
+        log = rest.get(length..).unwrap_or_default();
+    }
+    text.extend_from_slice(log);
+    text
 }
 
 async fn next<T>(stream: &mut (impl Stream<Item = Result<T, Error>> + Unpin)) -> Result<Option<T>, Error> {
