@@ -81,6 +81,14 @@ def listens(host: str, port: int) -> bool:
         return probe.connect_ex((host, port)) == 0
 
 
+def copy_libraries(program: Path | str, root: Path) -> None:
+    """Copies a program's loader and libraries to where an image finds them, wherever this machine has them."""
+    for library in map(Path, re.findall(r"(/\S+) \(0x", run("ldd", program))):
+        folder = root / (library.parent.relative_to("/") if library.name.startswith("ld-") else "usr/lib")
+        folder.mkdir(parents=True, exist_ok=True)
+        shutil.copy(library, folder)
+
+
 def conda_program(name: str, package: str = "") -> str:
     """Installs a program from conda-forge into target/, and returns its path."""
     program = TOOLS / name / "bin" / name
@@ -225,11 +233,7 @@ class ClusterCase(Case):
 
     def build_mcpp_image(self) -> str:
         """Builds the final stage of packaging/Dockerfile, on busybox with this machine's libraries."""
-        root = self.dir / "mcpp/root"
-        for library in re.findall(r"(/\S+) \(0x", run("ldd", MCPP)):
-            copy = root / library.lstrip("/")
-            copy.parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy(library, copy)
+        copy_libraries(MCPP, self.dir / "mcpp/root")
         run("strip", "-o", self.dir / "mcpp/mcpp", MCPP)
         _, rest = (ROOT / "packaging/Dockerfile").read_text().split("COPY --from=build /src/target/release/mcpp")
         base = f"FROM {BUSYBOX}\nENV PATH=/usr/local/bin:/bin\nCOPY root /\n"

@@ -16,6 +16,7 @@ from harness import (
     ROOT,
     Case,
     conda_program,
+    copy_libraries,
     dashboard_api,
     free_port,
     run,
@@ -33,10 +34,7 @@ class ShippedCompose(Case):
     def build_mcpp_image(self) -> str:
         """Builds the final stage of packaging/Dockerfile, on busybox with this machine's libraries."""
         context = self.dir / "mcpp"
-        for library in re.findall(r"(/\S+) \(0x", run("ldd", MCPP)):
-            copy = context / "root" / library.lstrip("/")
-            copy.parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy(library, copy)
+        copy_libraries(MCPP, context / "root")
         run("strip", "-o", context / "mcpp", MCPP)
         for name in ("LICENSE", "THIRD-PARTY-NOTICES"):
             shutil.copy(ROOT / name, context)

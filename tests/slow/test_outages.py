@@ -27,6 +27,7 @@ from harness import (
     PATIENCE,
     PYTHON,
     Case,
+    copy_libraries,
     free_port,
     report,
     run,
@@ -189,7 +190,8 @@ class Outages(Case):
         (self.dir / "node_modules").symlink_to(modules)
         node = Path(run("node", "--print", "process.execPath").strip()).parents[1]
         self.mounts = ["-v", f"{node}:/node:ro", "-v", f"{modules}:/srv/node_modules:ro"]
-        self.build_image("server", f"FROM {FASTMCP}\nCOPY . /srv/\nENV FASTMCP_CHECK_FOR_UPDATES=off\n")
+        copy_libraries(node / "bin/node", self.dir / "server")
+        self.build_image("server", f"FROM {FASTMCP}\nCOPY usr /usr/\nCOPY . /srv/\nENV FASTMCP_CHECK_FOR_UPDATES=off\n")
         # The views select containers by the label of these two images.
         self.env["MCPP_BALANCER_IMAGE"] = self.build_image("balancer", f"FROM {HAPROXY}\n")
         self.selector = f"--label=slow-test={self.name}"
