@@ -22,6 +22,8 @@ fn follows_container_lifecycle(read: &str) {
     let boxes: Vec<Container> = (0..2).map(|_| fast(&engine, &mark, 20_000).start()).collect();
     let going = fast(&engine, &mark, 5000).env("SLEEP", "0").create();
     let process = run(&engine, dir.path(), &pipeline).start();
+    // A container that is gone before mcpp has started leaves no log.
+    wait_until("the first event", || !stored(dir.path()).is_empty());
     going.start();
     going.wait();
     let (removed, name) = (going.id().to_owned(), going.name().to_owned());

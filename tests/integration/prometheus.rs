@@ -66,12 +66,12 @@ sinks:
     let life = run();
     for job in ["scraped", "written"] {
         let only = format!("{{job='{job}',tool='search'}}");
-        wait_until("every call", || {
+        // The log's last line is an error, which `parse` may hold after its call.
+        wait_until("every call and error", || {
             std::thread::sleep(Duration::from_millis(200));
-            prometheus.value(&format!("mcp_tool_calls_total{only}")) == Some(written as f64)
+            let total = |kind: &str| prometheus.value(&format!("mcp_tool_{kind}_total{only}"));
+            total("calls") == Some(written as f64) && total("errors") == Some(written.div_ceil(10) as f64)
         });
-        let errors = prometheus.value(&format!("mcp_tool_errors_total{only}"));
-        assert_eq!(errors, Some(written.div_ceil(10) as f64), "{job}");
         // Prometheus treats a decrease as a counter reset, which would make `rate` jump.
         assert_eq!(prometheus.value(&format!("resets(mcp_tool_calls_total{only}[5m])")), Some(0.0), "{job}");
         let grown = prometheus.value(&format!("max_over_time(mcp_tool_calls_total{only}[5m])"));

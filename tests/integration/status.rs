@@ -234,7 +234,11 @@ for deployment in json.loads(status.stdout).get('deployments', []):
 one = json.loads(call('status', wanted, '--format', 'json').stdout)
 assert one['deployment_id'] == wanted
 for args in [(wanted, '--since', '24h'), ('--all', '--since', '5m')]:
-    result = call('logs', *args, '--format', 'json')
+    # Another test may remove a container while `--all` reads it.
+    for _ in range(10):
+        result = call('logs', *args, '--format', 'json')
+        if result.returncode == 0:
+            break
     assert result.returncode == 0, result.stderr
     logs = [json.loads(line) for line in result.stdout.strip().split('\n') if line]
     logs = [log for log in logs if log.get('deployment', 'unknown') == wanted]
