@@ -146,7 +146,9 @@ fn a_new_container_reaches_elasticsearch_once_across_a_kill() {
     );
     stack.configure("hints.default_config.enabled: false", &output);
     let process = stack.run("filebeat.yml").start();
-    let script = r"printf 'first\n more\n'; while [ ! -e /go ]; do sleep 0.1; done; printf 'second\n more\n'";
+    // The container's end would kill a `touch` that has not exited.
+    let script =
+        r"printf 'first\n more\n'; while [ ! -e /go ]; do sleep 0.1; done; sleep 1; printf 'second\n more\n'";
     let container = stack.start("Late", script, &[("enabled", "true"), ("multiline.pattern", "^ ")]);
     wait_until("the first record", || search.count(&indices.name) == 1);
     process.kill();

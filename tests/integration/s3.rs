@@ -170,7 +170,7 @@ fn a_period_finds_objects_in_any_folder_and_a_tail_downloads_only_the_newest() {
         store.sign_in(mcpp(["logs", "s3://logs/app", "--format=json"]).args(flags.split(' ')), "key").output()
     };
     assert_eq!(run("--since=2026-01-24").assert_code(0).json().len(), 51);
-    assert_eq!(run("--tail=2 --filter=^n.*[05]$").assert_code(0).messages(), ["n1190", "n1195"]);
+    assert_eq!(run("--tail=2 --filter=^n[0-9]*[05]$").assert_code(0).messages(), ["n1190", "n1195"]);
     run("--tail=2 --no-seek").assert_code(1);
 }
 
