@@ -12,6 +12,7 @@ pub mod lexer;
 pub mod masking;
 pub mod metrics;
 pub mod net;
+pub mod recent_results;
 pub mod requirement;
 pub mod self_container;
 pub mod sorting;

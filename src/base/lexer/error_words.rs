@@ -10,7 +10,7 @@ use regex::Regex;
 
 use super::level::Level;
 use super::literals;
-use super::traceback::{self, PYTHON_HEADER};
+use super::traceback::{self, PYTHON_HEADER, Traceback};
 
 /// The lines that are searched for an error's words, or for the details of an announcement.
 const MAX_LINES: usize = 50;
@@ -32,9 +32,12 @@ fn regex(pattern: &str) -> Regex {
 /// The lines with which programs and runtimes end any error.
 static POINTER: LazyLock<Regex> = LazyLock::new(|| {
     regex(
-        r"(?i-u)^(?:see|run|try|use) [ -~]*(?:--help|help')|^for (?:more|further) (?:information|details|help)|^node\.js v\d|^note: run with |a complete log of this run",
+        r"(?i-u)^(?:see|run|try|use) [ -~]*(?:--help|help')|^for (?:more|further) (?:information|details|help)|^node\.js v\d|^note: run with ",
     )
 });
+
+/// It follows a prefix, and would make the pattern search whole lines.
+const NPM_POINTER: &[u8] = b" complete log of this run";
 
 static FAILURE: LazyLock<regex::bytes::Regex> = LazyLock::new(|| {
     let words = "not|cannot|unable|no such|denied|refused|invalid|missing|required|unknown|unreachable|unavailable|down|\
@@ -55,7 +58,7 @@ static TAG: LazyLock<Regex> =
 pub fn of_error(text: &str) -> Option<Cow<'_, str>> {
     let text = text.trim();
     if let Some(found) = traceback::find(text) {
-        return Some(with_details(found.exception, text));
+        return Some(of_traceback(&found, text));
     }
     if text.starts_with(PYTHON_HEADER) {
         // It was cut before its exception.
@@ -82,6 +85,11 @@ pub fn of_error(text: &str) -> Option<Cow<'_, str>> {
     };
     let words = if is_bold(&words) { words.replacen("**", "", 2).into() } else { words };
     words.contains(char::is_alphanumeric).then_some(words)
+}
+
+/// The words of a traceback that was found in `text`.
+pub fn of_traceback<'t>(found: &Traceback<'t>, text: &str) -> Cow<'t, str> {
+    with_details(found.exception, text)
 }
 
 /// Like [`of_error`], but a text that says nothing stands for itself.
@@ -112,7 +120,8 @@ pub fn says_something(line: &str) -> bool {
             || word.is_ascii() && word.contains(|sign: char| sign.is_ascii_digit())
             || LABELS.iter().any(|label| label.eq_ignore_ascii_case(word))
     };
-    !line.split(|sign: char| !sign.is_alphanumeric()).all(is_label) && !POINTER.is_match(line)
+    let is_pointer = || POINTER.is_match(line) || literals::find(line.as_bytes(), NPM_POINTER).is_some();
+    !line.split(|sign: char| !sign.is_alphanumeric()).all(is_label) && !is_pointer()
 }
 
 /// Whether a value stands for no error.
@@ -176,7 +185,8 @@ fn level_word(line: &str) -> Option<Level> {
 fn with_details<'a>(line: &'a str, text: &str) -> Cow<'a, str> {
     let line = line.trim_end();
     // Java's outer exception only wraps the last of its causes.
-    if literals::find(text.as_bytes(), b"Caused by: ").is_some()
+    if traceback::has_lines(text)
+        && literals::find(text.as_bytes(), b"Caused by: ").is_some()
         && let Some(root) = text.lines().filter_map(|line| line.strip_prefix("Caused by: ")).next_back()
         && !line.contains(root.trim_end())
     {

@@ -40,7 +40,7 @@ pub fn find(text: &str) -> Option<Traceback<'_>> {
     first.or_else(|| node(text))
 }
 
-fn has_lines(text: &str) -> bool {
+pub(super) fn has_lines(text: &str) -> bool {
     memchr::memchr(b'\n', text.as_bytes()).is_some()
 }
 

@@ -3,10 +3,9 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
-use rustc_hash::FxHashMap;
-
 use crate::base::event::ErrorClass;
 use crate::base::lexer::{literals, pattern};
+use crate::base::recent_results::RecentResults;
 use crate::base::sorting::SharedSort as _;
 
 /// Whether a cause is only the class of a failure without a text: `lost`, `protocol (HTTP 500)`.
@@ -27,25 +26,15 @@ pub fn cause_key(text: &str) -> String {
     let is_type =
         |word: &str| !word.contains(' ') && (word.ends_with("Error") || word.ends_with("Exception"));
     let text = text.split_once(": ").filter(|(word, _)| is_type(word)).map_or(text, |(_, rest)| rest);
-    cached_mask(text).chars().filter(|c| c.is_alphanumeric()).collect()
+    let mut key = cached_mask(text);
+    key.retain(char::is_alphanumeric);
+    key
 }
 
-/// [`pattern::mask`], which a lane remembers for the first reasons that it sees. Most errors repeat theirs.
+/// [`pattern::mask`], which a lane remembers for its latest reasons.
 pub fn cached_mask(reason: &str) -> String {
-    const MAX_REASONS: usize = 1024;
-    thread_local! {
-        static MASKS: RefCell<FxHashMap<String, String>> = RefCell::default();
-    }
-
-    MASKS.with_borrow_mut(|masks| {
-        masks.get(reason).cloned().unwrap_or_else(|| {
-            let mask = pattern::mask(reason);
-            if masks.len() < MAX_REASONS {
-                masks.insert(reason.to_owned(), mask.clone());
-            }
-            mask
-        })
-    })
+    thread_local!(static MASKS: RefCell<RecentResults> = RefCell::default());
+    MASKS.with_borrow_mut(|masks| masks.get(reason, || pattern::mask(reason)))
 }
 
 /// Whether two [keys](cause_key) have the same words, of which one may have more.

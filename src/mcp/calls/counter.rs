@@ -170,11 +170,15 @@ impl ActivityCounter {
     /// Adds the calls and the lines that may explain their failures.
     fn add_evidence(&self, delta: &mut LogCounts, batch: &Batch) {
         let mut entries = Vec::new();
-        for_each_entry(batch, |index, entry| {
-            if batch.rows[index].engine_time < self.end {
-                entries.push((index, entry));
-            }
-        });
+        for_each_entry(
+            batch,
+            |_| None,
+            |index, entry| {
+                if batch.rows[index].engine_time < self.end {
+                    entries.push((index, entry));
+                }
+            },
+        );
 
         let mut entries = entries.into_iter().peekable();
         while let Some(&(first, _)) = entries.peek() {

@@ -78,9 +78,13 @@ const AFTER_NOUN: [&str; 6] =
 
 /// `words` are in lower case.
 #[inline(always)]
-fn is_among(word: &str, words: &[&str]) -> bool {
-    let first = word.bytes().next().map(|byte| byte.to_ascii_lowercase());
-    words.iter().any(|known| known.bytes().next() == first && known.eq_ignore_ascii_case(word))
+fn is_among<const N: usize>(word: &str, words: &[&str; N]) -> bool {
+    for known in words {
+        if known.len() == word.len() && known.eq_ignore_ascii_case(word) {
+            return true;
+        }
+    }
+    false
 }
 
 fn start_of(text: &str, length: usize) -> &str {

@@ -1,10 +1,12 @@
 //! Finds where a record has the text of its error, and reduces that to the [error's words](error_words).
 
 use std::borrow::Cow;
+use std::cell::RefCell;
 
 use crate::base::event::{Event, Field, Level, Value};
 use crate::base::lexer::error_words::{self, is_empty_value, says_something};
 use crate::base::lexer::{literals, traceback};
+use crate::base::recent_results::RecentResults;
 use crate::base::text::template::write_value;
 
 use super::{ERROR_KEYS, ToolSummary, clean, is_relayed_call};
@@ -106,6 +108,14 @@ fn joined<'t>(words: &'t str, details: &'t str) -> Cow<'t, str> {
 
 /// The error's words in a text that may wrap them in a pair, a printed response or the headings of a server's layers.
 fn words_in(text: &str, tool: &ToolSummary<'_>) -> String {
+    thread_local!(static WORDS: RefCell<RecentResults> = RefCell::default());
+
+    // All that the search reads. A cleaned name has no zero byte.
+    let inputs = [&*tool.name, if tool.duration.is_some() { "\0+" } else { "\0-" }, text].concat();
+    WORDS.with_borrow_mut(|words| words.get(&inputs, || find_words(text, tool)))
+}
+
+fn find_words(text: &str, tool: &ToolSummary<'_>) -> String {
     let text = text.trim_start();
     let inner = if traceback::find(text).is_some() {
         text.into()

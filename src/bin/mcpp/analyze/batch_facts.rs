@@ -63,6 +63,8 @@ pub(super) struct CallFact {
 }
 
 pub(super) struct ErrorFact {
+    /// The index of its row in the batch.
+    row: usize,
     pub(super) origin: usize,
     pub(super) tool: Range<usize>,
     pub(super) time: Option<Nanos>,
@@ -97,15 +99,13 @@ impl BatchFacts {
             self.calls.push(CallFact { origin, tool, time, event });
             failed.extend(event.error.map(|_| event.index));
         });
-        for_each_entry(batch, |index, entry| {
-            self.evidence.push((base + usize::from(batch.rows[index].origin), entry))
-        });
         let mut relayed = Vec::new();
         for_each_relay_line(batch, |line| {
             relayed.push(line.index);
             let origin = &mut self.origins[base + usize::from(batch.rows[line.index].origin)];
             origin.conversation.get_or_insert_default().add(&line);
         });
+        let first_error = self.errors.len();
         let others = errors.iter().filter(|index| failed.binary_search(index).is_err());
         for (index, is_failed_call) in
             failed.iter().map(|at| (*at, true)).chain(others.map(|at| (*at, false)))
@@ -118,6 +118,16 @@ impl BatchFacts {
                 relayed.binary_search(&index).is_ok(),
             );
         }
+
+        // The errors that are no failed calls come last, in the order of their rows.
+        let others = &self.errors[first_error + failed.len()..];
+        let known_words = |index: usize| {
+            let text = &others[others.binary_search_by_key(&index, |error| error.row).ok()?].text;
+            text.is_only_exception.then(|| text.reason.clone())
+        };
+        for_each_entry(batch, known_words, |index, entry| {
+            self.evidence.push((base + usize::from(batch.rows[index].origin), entry))
+        });
     }
 
     /// Empties the facts, and keeps their largest buffers. The next times get buckets of length `step`.
@@ -208,6 +218,15 @@ impl BatchFacts {
             true => LineKind::Error,
         });
         let time = (time != NO_TIME).then_some(time);
-        self.errors.push(ErrorFact { origin, tool, time, is_failed_call, is_relayed, line, text });
+        self.errors.push(ErrorFact {
+            row: event.index,
+            origin,
+            tool,
+            time,
+            is_failed_call,
+            is_relayed,
+            line,
+            text,
+        });
     }
 }

@@ -31,6 +31,8 @@ pub struct ErrorText {
     pub is_bare: bool,
     /// Whether it has a traceback.
     pub has_traceback: bool,
+    /// Whether the reason is all that [the record says](failure_reason::of_record): the exception of its message.
+    pub is_only_exception: bool,
     /// The traceback's last frame outside libraries.
     pub frame: Option<String>,
 }
@@ -41,9 +43,10 @@ impl ErrorText {
         let (batch, row, start) = (event.batch, event.row(), texts.len());
         write_value(batch.cell_value(Cell::Text(row.message)), texts);
         let message_end = texts.len();
+        let field = failure_reason::field(event);
         if row.fields_len > 0 {
             let tracebacks = batch.own_values(row, TRACEBACK_KEYS.map(str::as_bytes));
-            for value in failure_reason::field(event).into_iter().chain(tracebacks) {
+            for value in field.into_iter().chain(tracebacks) {
                 if let Value::Text(_) | Value::Escaped(_) = value {
                     let end = texts.len();
                     texts.push(b'\n');
@@ -58,8 +61,8 @@ impl ErrorText {
         }
         let whole = lossy_str(&texts[start..]);
         let traceback = traceback::find(&whole);
-        let mut reason = match traceback {
-            Some(_) => one_line(&error_words::of_any(&whole)),
+        let mut reason = match &traceback {
+            Some(found) => one_line(&error_words::of_traceback(found, whole.trim())),
             None => failure_reason::of_error(event, &texts[start..message_end]),
         };
         if reason.is_empty() {
@@ -71,7 +74,9 @@ impl ErrorText {
         let is_bare = reason == NO_RELAYED_REASON
             || is_class(&reason)
             || !is_relayed && !has_traceback && failure_reason::is_only_heading(event);
-        ErrorText { whole: start..texts.len(), reason, mask, is_bare, has_traceback, frame }
+        let is_only_exception = has_traceback && field.is_none() && texts.len() == message_end;
+        let whole = start..texts.len();
+        ErrorText { whole, reason, mask, is_bare, has_traceback, is_only_exception, frame }
     }
 }
 

@@ -122,14 +122,23 @@ impl Entry {
 }
 
 /// Calls `f` with the index of each row that is an entry, in the order of the rows.
-pub fn for_each_entry(batch: &Batch, mut f: impl FnMut(usize, Entry)) {
+///
+/// `known_words` returns the [words](failure_reason::of_record) of a row, if the caller has them already. A traceback is costly
+/// to read twice.
+pub fn for_each_entry(
+    batch: &Batch,
+    known_words: impl Fn(usize) -> Option<String>,
+    mut f: impl FnMut(usize, Entry),
+) {
     let log = xxh3_64(batch.partition.key.as_bytes());
     let add_lines = |rows: std::ops::Range<usize>, f: &mut dyn FnMut(usize, Entry)| {
         for index in rows.filter(|index| may_explain(batch, &batch.rows[*index])) {
             let entry = if is_relay_logger(batch.assigned_value(index, Field::LOGGER)) {
                 to_request(batch, index, log).map(Entry::Call)
             } else {
-                to_line(&Event { batch, index }, log).map(Entry::Line)
+                let event = Event { batch, index };
+                let words = known_words(index).unwrap_or_else(|| failure_reason::of_record(&event));
+                to_line(&event, words, log).map(Entry::Line)
             };
             entry.into_iter().for_each(|entry| f(index, entry));
         }
@@ -191,9 +200,8 @@ fn to_request(batch: &Batch, index: usize, log: u64) -> Option<Call> {
     })
 }
 
-fn to_line(event: &Event<'_>, log: u64) -> Option<Line> {
+fn to_line(event: &Event<'_>, text: String, log: u64) -> Option<Line> {
     let (batch, row) = (event.batch, event.row());
-    let text = failure_reason::of_record(event);
     let kind = if failure_reason::is_only_heading(event) {
         LineKind::Heading
     } else if row.level >= Some(Level::Error) {
