@@ -463,6 +463,9 @@ impl Compiler<'_> {
             columns.push((*item, column));
         }
         self.replace_columns(step, columns);
+        if let Some(Segment { collector: Collector::Stats(previous), .. }) = self.segments.last_mut() {
+            previous.is_unordered = stats.ignores_order();
+        }
         self.end_segment(Collector::Stats(stats));
     }
 

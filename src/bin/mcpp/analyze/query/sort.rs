@@ -25,18 +25,15 @@ pub(super) struct Sort {
 ///
 /// Text that is a number, a duration, a size or a time counts as a number.
 pub(super) fn write_key(value: Value<'_>, descends: bool, out: &mut Vec<u8>) {
-    // The processor converts only 64 bits.
-    let whole = |n: i128| match i64::try_from(n) {
-        Ok(n) if n < 1 << 62 => (n as f64, (n - n as f64 as i64) as i16),
-        _ => (n as f64, (n - n as f64 as i128) as i16),
-    };
     let may_be_number = |text: &[u8]| matches!(text.trim_ascii(), [b'0'..=b'9' | b'-' | b'+' | b'.', ..]);
-    let value = match value {
-        Value::Text(text) | Value::Json(text) if may_be_number(text) => quantity(value).unwrap_or(value),
-        other => other,
-    };
     let start = out.len() + 1;
-    let number = match value {
+    let (value, written) = match value {
+        Value::Text(text) | Value::Json(text) if may_be_number(text) => {
+            (quantity(value).unwrap_or(value), text)
+        }
+        other => (other, &[][..]),
+    };
+    match value {
         Value::Missing => return out.push(2),
         Value::Text(text) | Value::Escaped(text) | Value::Json(text) => {
             // The text ends with a zero byte, so the bytes 0 and 1 are escaped.
@@ -50,25 +47,50 @@ pub(super) fn write_key(value: Value<'_>, descends: bool, out: &mut Vec<u8>) {
                 }
             }
             out.push(0);
-            None
         }
-        Value::Int(n) | Value::Duration(n) | Value::Time(n) => Some(whole(n.into())),
-        Value::Bytes(n) => Some(whole(n.into())),
-        Value::Bool(yes) => Some(whole(yes.into())),
-        Value::Level(level) => Some(whole(level as i128)),
-        // Adding zero turns -0 into 0.
-        Value::Float(n) => Some((n + 0.0, 0)),
-    };
-    // The rounding error keeps large integers apart, such as times in nanoseconds.
-    if let Some((rounded, error)) = number {
-        let bits = rounded.to_bits();
-        out.push(0);
-        out.extend((if rounded < 0.0 { !bits } else { bits | 1 << 63 }).to_be_bytes());
-        out.extend((error.cast_unsigned() ^ 1 << 15).to_be_bytes());
+        Value::Int(n) | Value::Duration(n) | Value::Time(n) => write_integer(n.into(), out),
+        Value::Bytes(n) => write_integer(n.into(), out),
+        Value::Bool(yes) => write_integer(yes.into(), out),
+        Value::Level(level) => write_integer(level as i128, out),
+        Value::Float(n) if n.abs() < LARGE => write_small(n, 0, out),
+        Value::Float(n) => {
+            let exact = str::from_utf8(written.trim_ascii()).ok().and_then(|text| text.parse().ok());
+            write_large(n, exact.unwrap_or(n as i128), out);
+        }
     }
     if descends {
         out[start..].iter_mut().for_each(|byte| *byte = !*byte);
     }
+}
+
+/// Below this size, an integer differs from the nearest float by what 16 bits can hold.
+const LARGE: f64 = (1u64 << 62) as f64;
+
+fn write_integer(number: i128, out: &mut Vec<u8>) {
+    // The processor converts only 64 bits.
+    match i64::try_from(number) {
+        Ok(n) if (n as f64).abs() < LARGE => write_small(n as f64, (n - n as f64 as i64) as i16, out),
+        _ => write_large(number as f64, number, out),
+    }
+}
+
+/// The rounding error keeps integers apart, such as times in nanoseconds.
+fn write_small(rounded: f64, error: i16, out: &mut Vec<u8>) {
+    write_float(rounded, out);
+    out.extend((error.cast_unsigned() ^ 1 << 15).to_be_bytes());
+}
+
+/// Ids of up to 38 digits keep their order.
+fn write_large(rounded: f64, exact: i128, out: &mut Vec<u8>) {
+    write_float(rounded, out);
+    out.extend((exact.cast_unsigned() ^ 1 << 127).to_be_bytes());
+}
+
+fn write_float(number: f64, out: &mut Vec<u8>) {
+    // Adding zero turns -0 into 0.
+    let bits = (number + 0.0).to_bits();
+    out.push(0);
+    out.extend((if number < 0.0 { !bits } else { bits | 1 << 63 }).to_be_bytes());
 }
 
 impl Sort {
@@ -180,6 +202,8 @@ mod tests {
     fn numbers_precede_text_and_missing_values_in_both_directions() {
         let text = |text: &'static str| Value::Text(text.as_bytes());
         let numbers = [
+            text("-1000000000000000000002"),
+            text("-1000000000000000000001"),
             Value::Int(i64::MIN),
             text("-1.5"),
             Value::Float(-0.0),
@@ -190,6 +214,9 @@ mod tests {
             text("1.5s"),
             Value::Int(i64::MAX - 1),
             Value::Int(i64::MAX),
+            text("1000000000000000000001"),
+            Value::Json(b"1000000000000000000002"),
+            Value::Float(1e22),
         ];
         let texts = ["", "\0", "\0\0", "\x01", "\x02", "-", "a", "a\0", "ab"].map(text);
         for descends in [false, true] {

@@ -38,6 +38,8 @@ pub(super) struct Stats {
     pub functions: Vec<(AggregateFunction, usize)>,
     /// The times of the rows, if a rate needs their range.
     pub time: Option<ValueSource>,
+    /// Whether the next step gives the same result for any order of the rows.
+    pub is_unordered: bool,
 }
 
 /// Further groups are spilled, because a larger table is slower than the sort.
@@ -178,7 +180,12 @@ impl Stats {
         }
     }
 
-    /// Emits the rows in ascending order of their time buckets, then of their other keys.
+    /// Whether the order of its input has no effect. Without times, `first` and `last` follow it.
+    pub fn ignores_order(&self) -> bool {
+        !self.inputs.iter().any(|(kind, _)| matches!(kind, AccumulatorKind::First | AccumulatorKind::Last))
+    }
+
+    /// Emits the rows in ascending order of their time buckets, then of their other keys, unless [`Stats::is_unordered`].
     ///
     /// A rate is per second of its bucket. Without buckets it covers `period`, whose open ends are the first and the
     /// last row.
@@ -271,6 +278,11 @@ impl Stats {
 
     /// Appends the bytes by which a group is ordered. They end with its key.
     fn write_sort_key(&self, key: &[u8], out: &mut Vec<u8>) {
+        if self.is_unordered {
+            out.extend(xxh3_64(key).to_be_bytes());
+            return out.extend_from_slice(key);
+        }
+
         for wants_buckets in [true, false] {
             let keys = self.keys.iter().zip(decode(key));
             let own = keys.filter(|(source, _)| matches!(source, ValueSource::Bucket(..)) == wants_buckets);
