@@ -231,8 +231,8 @@ impl PathsProvider for GlobPaths {
         self.paths.failure()
     }
 
-    fn patterns(&self) -> &[String] {
-        self.paths.included()
+    fn dirs(&self) -> Vec<&Path> {
+        self.paths.deciding_dirs()
     }
 
     fn matches_path(&self, path: &Path) -> bool {

@@ -26,6 +26,11 @@ impl DirStamp {
         DirStamp { version, read_at }
     }
 
+    /// Whether the directory was there.
+    pub(crate) fn exists(&self) -> bool {
+        self.version.is_some()
+    }
+
     /// Whether the directory had been unchanged for `time` when the stamp was read.
     pub(crate) fn was_quiet_for(&self, time: Nanos) -> bool {
         self.version.is_none_or(|(_, changed)| {

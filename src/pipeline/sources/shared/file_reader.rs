@@ -34,6 +34,7 @@ pub(crate) mod rotated_files;
 mod rotation;
 mod run_boundaries;
 mod seek_record;
+mod short_lives;
 mod start_search;
 mod tail;
 mod text_file;

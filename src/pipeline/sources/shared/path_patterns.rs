@@ -256,6 +256,21 @@ impl PathPatterns {
         self.failure.is_none() && self.dirs.iter().all(|(dir, stamp)| stamp.is_current(dir))
     }
 
+    /// The directories that the last [`PathPatterns::list`] depends on, outer ones first. For a missing one, that is its nearest
+    /// ancestor.
+    pub(crate) fn deciding_dirs(&self) -> Vec<&Path> {
+        let mut dirs = Vec::new();
+        for (dir, stamp) in &self.dirs {
+            if stamp.exists() {
+                dirs.push(dir.as_path());
+            } else if !has_wildcard(&dir.to_string_lossy()) {
+                dirs.extend(dir.ancestors().find(|ancestor| ancestor.is_dir()));
+            }
+        }
+        dirs.shared_sort_by_key(|dir| dir.components().count());
+        dirs
+    }
+
     /// Why the last [`PathPatterns::list`] may have missed files.
     pub(crate) fn failure(&self) -> Option<&str> {
         self.failure.as_deref()

@@ -4,10 +4,11 @@
 //! and reads them together. Many appends or any other change end the rest, because a rotation may remove unread lines.
 
 use std::collections::{HashMap, HashSet};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use notify::event::ModifyKind;
 use notify::{EventKind, EventKindMask, RecommendedWatcher, RecursiveMode, Watcher as _};
@@ -15,6 +16,7 @@ use tokio::runtime::Handle;
 
 use super::file_position::FileId;
 use super::rotated_files::parent_dir;
+use super::short_lives::ShortLives;
 use crate::pipeline::sources::shared::Shutdown;
 
 /// Capacity of the event queue.
@@ -29,40 +31,52 @@ const MIN_DIRS_TO_SWEEP: usize = 64;
 /// The number of appends that end a rest.
 const MAX_RESTING_APPENDS: usize = 512;
 
+/// While the reader rests, appends at such intervals are worth a pause of the notifying thread, in which the kernel collects
+/// them. A shorter interval means that the thread is working off such a collection.
+const FREQUENT_APPENDS: Range<Duration> = Duration::from_micros(200)..Duration::from_millis(3);
+
+/// The length of that pause. It also delays the notice of a rotation.
+const NOTIFIER_PAUSE: Duration = Duration::from_millis(10);
+
 /// The events that are not in the queue, because it was full or the reader rested.
 #[derive(Default)]
 struct EventOverflow {
     paths: HashSet<PathBuf>,
     /// How many more appends do not wake the reader.
     quiet_appends: usize,
+    /// The reader is in [`DirWatcher::rest`].
+    is_resting: bool,
     /// A file was created, renamed or removed.
     has_other_changes: bool,
     /// Events were dropped, here or in the kernel.
     lost: bool,
+    short_lives: ShortLives,
 }
 
 fn lock(overflow: &Mutex<EventOverflow>) -> MutexGuard<'_, EventOverflow> {
     overflow.lock().unwrap_or_else(|e| e.into_inner())
 }
 
-/// Passes a notification to the reader without blocking.
-fn enqueue(event: notify::Event, queue: &SyncSender<FileEvent>, overflow: &Mutex<EventOverflow>) {
+/// Passes a notification to the reader without blocking. Returns whether it is an append that leaves the reader at rest.
+fn enqueue(event: notify::Event, queue: &SyncSender<FileEvent>, overflow: &Mutex<EventOverflow>) -> bool {
     let mut overflow = lock(overflow);
     if event.need_rescan() {
         overflow.lost = true;
-        return;
+        return false;
     }
 
+    overflow.short_lives.record(&event);
     let is_append = matches!(event.kind, EventKind::Modify(ModifyKind::Data(_) | ModifyKind::Metadata(_)));
     overflow.has_other_changes |= !is_append;
     if is_append && overflow.quiet_appends > 0 {
         overflow.quiet_appends -= 1;
         overflow.add(event.paths);
-    } else if let Err(TrySendError::Full(FileEvent::Paths(paths))) =
-        queue.try_send(FileEvent::Paths(event.paths))
-    {
+        return overflow.is_resting;
+    }
+    if let Err(TrySendError::Full(FileEvent::Paths(paths))) = queue.try_send(FileEvent::Paths(event.paths)) {
         overflow.add(paths);
     }
+    false
 }
 
 impl EventOverflow {
@@ -132,9 +146,13 @@ impl DirWatcher {
         let overflow = Arc::<Mutex<EventOverflow>>::default();
         let (queue, spare) = (sender.clone(), overflow.clone());
         let notify = (!once).then(|| {
+            let mut handled_at = Instant::now();
             let handler = move |event: notify::Result<notify::Event>| {
                 let Ok(event) = event else { return };
-                enqueue(event, &queue, &spare);
+                if enqueue(event, &queue, &spare) && FREQUENT_APPENDS.contains(&handled_at.elapsed()) {
+                    std::thread::sleep(NOTIFIER_PAUSE);
+                }
+                handled_at = Instant::now();
             };
             // Without the mask, each of the reader's own listings would be an event.
             RecommendedWatcher::new(handler, notify::Config::default().with_event_kinds(EventKindMask::CORE))
@@ -176,6 +194,16 @@ impl DirWatcher {
         std::mem::take(&mut lock(&self.overflow).lost)
     }
 
+    /// Records the files that a scan has seen and chosen not to read.
+    pub(super) fn note_skipped(&self, is_skipped: impl Fn(&PathBuf) -> bool) {
+        lock(&self.overflow).short_lives.forget(is_skipped);
+    }
+
+    /// Returns the files that were lately created, written and removed.
+    pub(super) fn take_removed(&self) -> Vec<PathBuf> {
+        lock(&self.overflow).short_lives.take_removed()
+    }
+
     /// Returns a handle that wakes this watcher.
     pub(super) fn waker(&self) -> Waker {
         Waker(self.sender.clone())
@@ -183,8 +211,17 @@ impl DirWatcher {
 
     /// Watches the parent directory of `path`.
     pub(super) fn watch(&mut self, path: &Path) {
+        self.watch_dir(parent_dir(path));
+    }
+
+    /// Whether the directory that `dir` now names is watched.
+    pub(super) fn is_watching(&self, dir: &Path) -> bool {
+        self.dirs.get(dir).is_some_and(|id| *id == FileId::from_path(dir))
+    }
+
+    /// Watches a directory.
+    pub(super) fn watch_dir(&mut self, dir: &Path) {
         let Some(notify) = &mut self.notify else { return };
-        let dir = parent_dir(path);
         if self.dirs.len() >= self.sweep_at {
             for (removed, _) in self.dirs.extract_if(|dir, _| !dir.exists()) {
                 // Fails harmlessly if the watch has ended already.
@@ -210,7 +247,15 @@ impl DirWatcher {
         std::mem::take(&mut lock(&self.overflow).has_other_changes)
     }
 
-    /// Runs a wait that any append ends, also one since the last [`DirWatcher::drain`]. Every other wait is a rest.
+    /// Runs a wait that only many appends or another change end.
+    pub(super) fn rest(&self, wait: impl FnOnce() -> WakeReason) -> WakeReason {
+        lock(&self.overflow).is_resting = true;
+        let reason = wait();
+        lock(&self.overflow).is_resting = false;
+        reason
+    }
+
+    /// Runs a wait that any append ends, also one since the last [`DirWatcher::drain`].
     pub(super) fn listen(&self, wait: impl FnOnce() -> WakeReason) -> WakeReason {
         let written = self.take_paths(0);
         if written.is_empty() { wait() } else { WakeReason::Written(Vec::from_iter(written)) }

@@ -94,9 +94,9 @@ pub(crate) trait PathsProvider: Send {
         None
     }
 
-    /// The patterns of the paths, if the user has written them.
-    fn patterns(&self) -> &[String] {
-        &[]
+    /// The directories in which a new entry may lead to a path, as of the last call of `paths`. Outer ones come first.
+    fn dirs(&self) -> Vec<&Path> {
+        Vec::new()
     }
 
     /// Whether `path` would be listed if it existed.
@@ -206,6 +206,7 @@ pub(super) fn serve(
         server.read_rest(cx, handle);
         server.report_unread(cx);
     }
+    server.report_unseen(cx);
     server.save_renamed(cx);
     server.save_copies(cx);
     dir_index::clear_cache();
@@ -629,7 +630,7 @@ impl FileServer {
             cx.clock.wait(&self.watcher, until.saturating_duration_since(now).max(self.min_wait()))
         };
         let reason = match self.rest.end(now) {
-            Some(end) if !cx.once => wait(until.min(end)),
+            Some(end) if !cx.once => self.watcher.rest(|| wait(until.min(end))),
             _ => self.watcher.listen(|| wait(until)),
         };
         match reason {
@@ -674,6 +675,7 @@ impl FileServer {
             }
         }
         self.discover(cx);
+        self.report_unseen(cx);
         for at in 0..self.tails.len() {
             if self.tails[at].is_paused != self.provider.is_deselected(&self.tails[at].tail.target.path) {
                 self.wake(at);

@@ -19,6 +19,7 @@ use super::super::{dir_index, resume, rotated_files, unwritten_zeros};
 use super::{FileServer, FileTarget, MAX_RENAMED_FILES, SlotState, TailContext, TailSlot};
 use crate::base::event::{Nanos, SECOND};
 use crate::base::sorting::SharedSort as _;
+use crate::base::telemetry::read_counters::GapCause;
 
 /// How long the position of a removed file is kept after its partition ends, because sinks may still be delivering its
 /// events.
@@ -38,6 +39,12 @@ const FORCED_SCAN_FACTOR: u32 = 1000;
 
 /// Maximum number of changed paths remembered between polls.
 const MAX_CHANGED_PATHS: usize = 1000;
+
+/// Of the directories that have no log yet, this many are watched. Old kernels allow a user 8,192 watches.
+const MAX_WATCHED_DIRS: usize = 4096;
+
+/// How often a scan lists again after it has found new directories.
+const MAX_RELISTINGS: usize = 8;
 
 /// Number of scans that index all paths after a rename. A single scan may miss a file that is being moved.
 const LISTINGS: u8 = 3;
@@ -212,7 +219,9 @@ impl FileServer {
         if self.discovery.next_scan.is_some_and(|due| cx.clock.now() < due) {
             return;
         }
-        self.discovery.changed.retain(|path| self.provider.matches_path(path) && path.exists());
+        let mut changed = std::mem::take(&mut self.discovery.changed);
+        changed.retain(|path| self.may_lead_to_log(path) && path.exists());
+        self.discovery.changed = changed;
         if !self.discovery.changed.is_empty() {
             self.discover(cx);
         }
@@ -223,7 +232,7 @@ impl FileServer {
         let noted = std::mem::take(&mut self.discovery.changed);
         let begun = cx.clock.now();
         let is_due = self.discovery.next_scan.is_none_or(|due| begun >= due);
-        let is_notified = noted.iter().any(|path| self.provider.matches_path(path));
+        let is_notified = noted.iter().any(|path| self.may_lead_to_log(path));
         if !is_due && !is_notified {
             return;
         }
@@ -253,17 +262,54 @@ impl FileServer {
         }
     }
 
-    /// Creates partitions for new paths. With `saved_only`, only for paths that have a saved position.
-    pub(super) fn scan(&mut self, cx: &TailContext<'_>, saved_only: bool) {
-        // A directory's first file may be gone by the next scan.
-        for pattern in self.provider.patterns().iter().map(Path::new) {
-            if fs::read_dir(rotated_files::parent_dir(pattern)).is_ok() {
-                self.watcher.watch(pattern);
-            }
+    /// Lists the paths, and watches every directory in which another can appear. A file may be gone by the next poll.
+    fn list_and_watch(&mut self) -> Vec<PathBuf> {
+        let mut paths = self.provider.paths();
+        if !self.watcher.has_notifications() {
+            return paths;
         }
 
+        for _ in 0..MAX_RELISTINGS {
+            let mut has_new_watch = false;
+            for dir in self.provider.dirs().into_iter().take(MAX_WATCHED_DIRS) {
+                if !self.watcher.is_watching(dir) && fs::read_dir(dir).is_ok() {
+                    self.watcher.watch_dir(dir);
+                    has_new_watch = true;
+                }
+            }
+            if !has_new_watch {
+                break;
+            }
+            // What appeared between the listing and the watch has caused no notification.
+            paths = self.provider.paths();
+        }
+        paths
+    }
+
+    /// Reports the logs that came and went before they were opened.
+    pub(super) fn report_unseen(&self, cx: &TailContext<'_>) {
+        for path in self.watcher.take_removed() {
+            // A tail that has had a file reports its own gaps.
+            let tail = self.paths.get(path.as_path()).or_else(|| self.targets.get(&path));
+            let was_opened = tail.is_some_and(|at| self.tails[*at].tail.last_file().is_some());
+            let is_log = self.provider.matches_path(&path) && self.original_path(&path, &[], cx).is_none();
+            if is_log && !was_opened {
+                let name = path.to_string_lossy();
+                cx.sender.progress().read.record_gap(GapCause::Rotation, &name);
+                tracing::warn!(path = %name, "a file was removed before it could be read");
+            }
+        }
+    }
+
+    /// Whether a changed path may be a new log, or a directory that will have one.
+    fn may_lead_to_log(&self, path: &Path) -> bool {
+        self.provider.matches_path(path) || path.is_dir()
+    }
+
+    /// Creates partitions for new paths. With `saved_only`, only for paths that have a saved position.
+    pub(super) fn scan(&mut self, cx: &TailContext<'_>, saved_only: bool) {
         dir_index::clear_cache();
-        let all = self.provider.paths();
+        let all = self.list_and_watch();
         self.discovery.aliases.retain(|path, _| all.binary_search(path).is_ok());
         if self.discovery.started && self.discovery.listings > 0 {
             self.discovery.listings -= 1;
@@ -312,6 +358,8 @@ impl FileServer {
             }
             self.open(target, metadata.as_ref(), cx);
         }
+        self.watcher
+            .note_skipped(|path| all.binary_search(path).is_ok() && !self.paths.contains_key(path.as_path()));
         if cx.owners.len() > 2 * self.tails.len() + MAX_CHANGED_PATHS {
             let existing = self.provider.paths();
             cx.owners.sweep(&existing.iter().filter_map(|path| FileId::from_path(path)).collect());

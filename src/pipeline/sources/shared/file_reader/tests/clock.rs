@@ -89,12 +89,43 @@ fn a_new_file_and_a_second_rotation_wait_for_no_timer() {
 
 #[test]
 fn the_first_file_of_a_directory_waits_for_no_timer() {
+    for (pattern, existing, file) in [
+        ("*.log", "", "a.log"),
+        ("*/*.log", "job", "job/a.log"),
+        ("*/*.log", "", "job/a.log"),
+        ("logs/jobs/a.log", "", "logs/jobs/a.log"),
+        ("logs/*/out/*.log", "logs", "logs/job/out/a.log"),
+        ("**/*.log", "a/b", "a/b/c/d/a.log"),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        fs::create_dir_all(dir.path().join(existing)).unwrap();
+        let run = follow(dir.path(), pattern, HashMap::new());
+        run.stop_clock();
+
+        let path = dir.path().join(file);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        append(path, "one\n");
+        run.wait(pattern, |seen| seen.records.len() == 1);
+        run.stop();
+    }
+}
+
+#[test]
+fn a_file_that_lives_for_a_moment_is_read_or_reported() {
+    const FILES: usize = 20;
     let dir = tempfile::tempdir().unwrap();
     let run = follow(dir.path(), "*.log", HashMap::new());
     run.stop_clock();
 
-    append(dir.path().join("a.log"), "one\n");
-    run.wait_for(&["one"]);
+    for number in 0..FILES {
+        let path = dir.path().join(format!("job{number}x.log"));
+        append(&path, &format!("job {number}\n"));
+        fs::remove_file(path).unwrap();
+    }
+    run.wait("a record or a gap for each file", |seen| {
+        run.clock.0.lock().unwrap().to_skip = Some(Duration::from_secs(1));
+        seen.records.len() + seen.progress.read.gaps.get() as usize == FILES
+    });
     run.stop();
 }
 
