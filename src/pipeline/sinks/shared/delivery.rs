@@ -69,6 +69,9 @@ use spool::{AppendResult, Spool};
 /// How often the spool's cursor is saved.
 const CURSOR_SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
+/// How long a queue that has nothing to send or to save sleeps. A batch or the end of the input wakes it.
+const IDLE_INTERVAL: Duration = Duration::from_secs(3600);
+
 /// Retry delay after a disk error.
 const DISK_RETRY_DELAY: Duration = Duration::from_secs(1);
 
@@ -328,7 +331,9 @@ impl<'a> DeliveryQueue<'a> {
     /// When the queue next needs to wake up without input. Send timers count only if there is capacity for another
     /// request.
     fn next_wakeup(&self, now: Instant, has_capacity: bool) -> Instant {
-        let mut due = now + CURSOR_SAVE_INTERVAL;
+        let is_spool_idle = !self.spooling && self.spool.as_ref().is_none_or(Spool::is_saved);
+        let is_idle = self.is_done() && self.is_healthy() && is_spool_idle && self.disk_retry_at.is_none();
+        let mut due = now + if is_idle && !self.closing { IDLE_INTERVAL } else { CURSOR_SAVE_INTERVAL };
         if has_capacity && let Some(next) = self.dispatcher.next_due(self.demand(), self.can_refill(), now) {
             due = due.min(next);
         }

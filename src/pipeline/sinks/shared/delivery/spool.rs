@@ -486,9 +486,14 @@ impl Spool {
         }
     }
 
+    /// Whether [`Spool::save`] has nothing to write.
+    pub fn is_saved(&self) -> bool {
+        self.cursor == self.saved_cursor
+    }
+
     /// Makes the cursor durable, if it has moved.
     pub fn save(&mut self) -> Result<(), SpoolError> {
-        if self.cursor == self.saved_cursor {
+        if self.is_saved() {
             return Ok(());
         }
         if !self.dir.exists() {
