@@ -72,8 +72,11 @@ mod stop;
 /// work.
 const POLL_DELAY: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(1));
 
-/// How long to coalesce records after the first one: normally, and at high volume.
-const COALESCE_TIME: (Duration, Duration) = (Duration::from_millis(8), Duration::from_millis(40));
+/// How long to coalesce records after the first one that follows a quiet time.
+const COALESCE_TIME: Duration = Duration::from_millis(8);
+
+/// The same while records keep coming. Less of a pause does not count as a quiet time.
+const BUSY_COALESCE_TIME: Duration = Duration::from_millis(40);
 
 /// If a followed log rotates again before the engine has opened the new file, the engine may rewind, skip a file or
 /// stall at the end of an old one. The reader switches to polling if the log rotates within `ROTATION_WINDOW`, or is
@@ -884,6 +887,7 @@ impl ApiReader {
         let exceeds_rotation_size = |bytes: u64| size.is_some_and(|size| bytes >= size);
         let mode = if self.keeps_following { RequestMode::Follow } else { RequestMode::Poll };
         let again = BodyResult::Ended(ResponseEnd::Again(mode));
+        let mut has_delivered = false;
         loop {
             if self.cursor.join_failed() {
                 return Ok(BodyResult::Ended(ResponseEnd::Again(RequestMode::FollowWithoutStandby)));
@@ -894,6 +898,7 @@ impl ApiReader {
                 false => ROTATION_WINDOW,
             };
             let soon = body.is_high_volume();
+            let idle_since = Instant::now();
             let next = tokio::time::timeout(timeout, body.read(self.splitter.buffer(soon)));
             let more = self.sender.with_heartbeats(&self.cursor.streams, next).await;
             let Some(more) = more else { return Ok(BodyResult::Ended(ResponseEnd::Stop)) };
@@ -920,12 +925,14 @@ impl ApiReader {
             // Coalesce records to amortise the per-batch cost.
             self.sender.inner.preview(self.splitter.buffer(true));
             let size = self.sender.inner.batch_size();
-            let time = if body.is_high_volume() { COALESCE_TIME.1 } else { COALESCE_TIME.0 };
+            let is_busy = body.is_high_volume() || has_delivered && idle_since.elapsed() < BUSY_COALESCE_TIME;
+            let time = if is_busy { BUSY_COALESCE_TIME } else { COALESCE_TIME };
             let more = body.read_coalesced(self.splitter.buffer(true), size, time).await;
             let arrived_at = Instant::now();
             if !self.deliver().await {
                 return Ok(BodyResult::Ended(ResponseEnd::Stop));
             }
+            has_delivered = true;
             attempt.held_up += arrived_at.elapsed();
             if self.is_behind() || body.is_high_volume() {
                 attempt.last_lagging = Some(Instant::now());
