@@ -104,7 +104,7 @@ impl AggregateQueue {
     pub(super) fn push_emitted(&self, events: Vec<EmittedEvent>) {
         let mut state = self.lock();
         for event in events {
-            let id = EventId(xxh3_128(format!("mcpp1 made\0{}\0{}", self.origin, event.name).as_bytes()));
+            let id = EventId(xxh3_128(["mcpp1 made", &self.origin, &event.name].join("\0").as_bytes()));
             state.add(id, Some(event), None);
         }
     }

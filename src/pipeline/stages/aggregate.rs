@@ -235,6 +235,7 @@ impl Aggregate {
 
     fn event(&self, key: &str, window: &Window, late: Option<u64>) -> EmittedEvent {
         let mut fields = self.by.values(key);
+        fields.reserve(self.columns.len() + 2);
         let length = window.end - window.start;
         let mut estimates = Vec::new();
         for column in &self.columns {

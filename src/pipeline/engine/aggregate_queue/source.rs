@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use rustc_hash::FxHashMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -13,12 +14,16 @@ use crate::base::event::{
     Batch, BoxFuture, Cell, EventKey, Field, FlushReason, Identity, Level, Origin, OutputStream, PartitionId,
     RecordField, Row, RowFlags, Schema, SharedOrigin, StageState,
 };
+use crate::base::lexer::short_text::lossy_str;
 use crate::base::text::ndjson::milliseconds;
 use crate::pipeline::sources::shared::sender::{MAX_BATCH_BYTES, PartitionSender};
 use crate::pipeline::sources::shared::{
     Decoder, PartitionStart, RunMode, Shutdown, Source, SourceError, SourceSender,
 };
 use crate::pipeline::stages::aggregator::{EmittedEvent, OwnedEvent, OwnedValue};
+
+/// Room for an event of a few fields.
+const USUAL_LINE_BYTES: usize = 512;
 
 /// A queued event: either emitted (`made`) or late (`read`).
 #[derive(Debug, Serialize, Deserialize)]
@@ -35,7 +40,9 @@ pub(super) struct QueuedEvent {
 impl QueuedEvent {
     /// Serialises to one JSON line, without the newline.
     pub(super) fn to_line(&self) -> String {
-        serde_json::to_string(self).expect("strings and numbers always serialise")
+        let mut line = Vec::with_capacity(USUAL_LINE_BYTES);
+        serde_json::to_writer(&mut line, self).expect("strings and numbers always serialise");
+        String::from_utf8(line).expect("JSON is UTF-8")
     }
 }
 
@@ -187,12 +194,13 @@ impl Decoder for QueueDecoder {
     type State = NoState;
 
     fn decode(&self, _state: &mut NoState, batch: &mut Batch, mut seq: u64) -> u64 {
-        let lines: Vec<QueuedEvent> = {
-            let lines = batch.text.buf().split(|byte| *byte == b'\n').filter(|line| !line.is_empty());
-            lines.filter_map(|line| serde_json::from_slice(line).ok()).collect()
-        };
+        // The copy shares the buffer.
+        let text = batch.text.clone();
+        let lines = lossy_str(text.buf());
+        let mut scratch = EventScratch::default();
         batch.seeds.clear();
-        for QueuedEvent { number, id, made, read } in lines {
+        for line in lines.lines() {
+            let Ok(QueuedEvent { number, id, made, read }) = serde_json::from_str(line) else { continue };
             let advanced = number + 1 - seq;
             seq = number + 1;
             let id = u128::from_str_radix(&id, 16).unwrap_or_default();
@@ -201,7 +209,7 @@ impl Decoder for QueueDecoder {
                 batch.counts.unused += advanced;
                 batch.counts.emitted += u64::from(made.is_some());
                 batch.seeds.push(id);
-                made.iter().for_each(|made| push_event(batch, seq, made));
+                made.iter().for_each(|made| push_event(batch, seq, made, &mut scratch));
                 continue;
             };
             batch.counts.unused += advanced - 1;
@@ -219,10 +227,20 @@ impl Decoder for QueueDecoder {
     }
 }
 
+/// What the emitted events of a batch share.
+#[derive(Default)]
+struct EventScratch {
+    /// Those that have occurred. They are few, and [`Field::named`] takes a lock.
+    fields: FxHashMap<&'static str, Field>,
+    logfmt: Vec<u8>,
+}
+
 /// Appends an emitted event whose id is the batch's last seed.
-fn push_event(batch: &mut Batch, seq: u64, event: &EmittedEvent) {
+fn push_event(batch: &mut Batch, seq: u64, event: &EmittedEvent, scratch: &mut EventScratch) {
     let at = batch.rows.len();
-    let (mut origin, mut logfmt) = (Origin::default(), Vec::new());
+    let EventScratch { fields, logfmt } = scratch;
+    logfmt.clear();
+    let mut origin = Origin::default();
     let mut row = Row {
         timestamp: event.time,
         engine_time: event.time,
@@ -237,7 +255,11 @@ fn push_event(batch: &mut Batch, seq: u64, event: &EmittedEvent) {
     batch.rows.push(row);
     let mut message = None;
     for (name, value) in &event.fields {
-        let field = Field::named(name);
+        let field = fields.get(name.as_str()).copied().unwrap_or_else(|| {
+            let field = Field::named(name);
+            fields.insert(field.name(), field);
+            field
+        });
         let text = match value {
             OwnedValue::Text(text) => text.as_str(),
             _ => "",
@@ -252,7 +274,7 @@ fn push_event(batch: &mut Batch, seq: u64, event: &EmittedEvent) {
             }
             _ => {
                 if name != "window.end" && field != Field::LEVEL {
-                    write_logfmt(name, value, &mut logfmt);
+                    write_logfmt(name, value, logfmt);
                 }
                 match field {
                     Field::MESSAGE => message = Some(batch.text.push(text.as_bytes())),
@@ -274,7 +296,7 @@ fn push_event(batch: &mut Batch, seq: u64, event: &EmittedEvent) {
             }
         }
     }
-    row.raw = batch.text.push(&logfmt);
+    row.raw = batch.text.push(logfmt);
     row.message = message.unwrap_or(row.raw);
     if origin != Origin::default() {
         let known = batch.origins.iter().position(|known| known.origin == origin);
