@@ -12,6 +12,7 @@ use aho_corasick::AhoCorasick;
 use ring::hmac;
 
 use crate::base::event::{Batch, Cell, RecordField, Span, Value};
+use crate::base::lexer::literals;
 use crate::base::masking::json_layout::{JsonLayout, JsonPlace, JsonScalar, ScalarKind};
 use crate::base::masking::mask::{self, COPY_MIN, SecretSpan, UnescapedLayers, is_whole_word};
 use crate::base::masking::secret_values::Mask;
@@ -180,7 +181,11 @@ impl EventValues<'_> {
                 .for_each(|hit| offer(&self.values[hit.pattern()], hit.start()));
         }
         for value in self.values {
-            memchr::memmem::find_iter(text, &value.text).for_each(|start| offer(value, start));
+            let mut from = 0;
+            while let Some(found) = text.get(from..).and_then(|rest| literals::find(rest, &value.text)) {
+                offer(value, from + found);
+                from += found + value.text.len().max(1);
+            }
         }
     }
 }

@@ -78,10 +78,24 @@ fn number_in_cell(batch: &mut Batch, cell: Cell) -> Option<Cell> {
     Some(Cell::Json(batch.text.push(&numbered)))
 }
 
+/// Whether a star may be in a key: a colon follows its string, or an escape hides that string's end.
+fn may_have_masked_key(json: &[u8]) -> bool {
+    let mut rest = json;
+    while let Some(star) = memchr::memchr(b'*', rest) {
+        let Some(end) = memchr::memchr2(b'"', b'\\', &rest[star..]) else { return false };
+        let after = &rest[star + end + 1..];
+        if rest[star + end] == b'\\' || after.trim_ascii_start().starts_with(b":") {
+            return true;
+        }
+        rest = after;
+    }
+    false
+}
+
 /// The place of each key that needs a number, with its new text, from the last to the first.
 fn find_new_keys(json: &[u8]) -> Vec<(Range<usize>, Vec<u8>)> {
     let mut new_keys = Vec::new();
-    if !json.contains(&b'*') {
+    if !may_have_masked_key(json) {
         return new_keys;
     }
 
