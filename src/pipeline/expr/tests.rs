@@ -143,6 +143,10 @@ fn errors_are_reported_with_location_and_help() {
             "message contains quota exceeded",
             "quota exceeded: `quota` is text and needs quotes (quote it: \"quota exceeded\")",
         ),
+        (
+            "used > quota",
+            "quota: `quota` is text and needs quotes (write (quota) for the field, or \"quota\" for the text)",
+        ),
         ("message == 'x", "'x: a quote is not closed (close it)"),
         ("(level >= WARN", "(: `(` is not closed (close it)"),
         ("level >= WARN)", "): `)` without `(` (remove it)"),

@@ -128,7 +128,10 @@ impl<'a> ExprParser<'a> {
                 let help = suggest::help(text, Level::ALL.map(Level::as_str));
                 return Err((format!("`{text}` is not a level"), help));
             }
-            return Err((format!("`{text}` is text and needs quotes"), None));
+            let is_ordering = matches!(op, CompareOp::Lt | CompareOp::Le | CompareOp::Gt | CompareOp::Ge);
+            let help =
+                is_ordering.then(|| format!("write ({text}) for the field, or \"{text}\" for the text"));
+            return Err((format!("`{text}` is text and needs quotes"), help));
         }
         let number =
             || recognize((opt(char('-')), digit1::<&str, nom::error::Error<&str>>, opt((char('.'), digit1))));
