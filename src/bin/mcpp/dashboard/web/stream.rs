@@ -10,7 +10,7 @@ use http_body_util::{BodyExt as _, StreamBody};
 use hyper::StatusCode;
 use hyper::body::{Bytes, Frame};
 use hyper::header::HeaderValue;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 use super::criteria::Criteria;
@@ -28,7 +28,8 @@ use mcpp::base::net::http_server::{ServerResponse, response};
 /// With the queues' limit, this bounds the memory for stalled browsers.
 const MAX_STREAMS: usize = 64;
 
-const LINES_INTERVAL: Duration = Duration::from_millis(100);
+/// The least time between two events with lines. With a reader's own wait, it keeps a line's delay within 100 ms.
+const LINES_INTERVAL: Duration = Duration::from_millis(40);
 
 /// With the time until the next snapshot, this keeps events under 5 seconds apart.
 const HEARTBEAT: Duration = Duration::from_secs(4);
@@ -53,6 +54,7 @@ pub(super) fn open(state: &WebState, params: &Params) -> Result<ServerResponse, 
             after: after.saturating_add(lag),
             has_archive: state.archive().is_some(),
             queue: Mutex::default(),
+            has_lines: Notify::new(),
         }));
     }
     let frames = futures_util::stream::unfold(stream, async |mut stream| {
@@ -84,10 +86,16 @@ impl EventStream {
     /// Waits for the next events.
     async fn next(&mut self) -> Option<Bytes> {
         let mut out = Vec::new();
+        let earliest = tokio::time::Instant::now() + LINES_INTERVAL;
         while out.is_empty() {
+            let lines = async {
+                let Some(viewer) = &self.viewer else { return std::future::pending().await };
+                tokio::time::sleep_until(earliest).await;
+                viewer.has_lines.notified().await;
+            };
             tokio::select! {
                 changed = self.rows.changed() => changed.ok().map(|()| self.write_rows(&mut out))?,
-                () = tokio::time::sleep(LINES_INTERVAL), if self.viewer.is_some() => {}
+                () = lines => {}
             }
             self.write_lines(&mut out);
         }

@@ -2,6 +2,8 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
+use tokio::sync::Notify;
+
 use super::filter::LineFilter;
 use super::line::{line_id, to_line};
 use crate::watch::fleet::snapshot::log_line::time_of;
@@ -20,6 +22,8 @@ pub(super) struct LineViewer {
     pub(super) has_archive: bool,
     /// Each line ends with a comma.
     pub(super) queue: Mutex<ViewerQueue>,
+    /// Signals an addition to the queue.
+    pub(super) has_lines: Notify,
 }
 
 impl LineViewer {
@@ -44,6 +48,7 @@ impl LineViewer {
                 serde_json::to_writer(&mut *out, &line).expect("writing to memory cannot fail");
                 out.push(b',');
             });
+            self.has_lines.notify_one();
         }
     }
 }
