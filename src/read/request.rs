@@ -359,7 +359,9 @@ impl LogRequest {
         plan.stages.iter_mut().for_each(|planned| planned.stage.serve_reader());
         let mut context = self.context;
         // A source's own stages would precede the listed ones.
-        if let Some(need) = need.filter(|_| plan.stages.len() == listed) {
+        if let Some(need) = need
+            && plan.stages.len() == listed
+        {
             plan.stages.iter_mut().for_each(|planned| planned.stage.narrow(&need));
             context.takes_records_alone = !need.depends_on_extract;
         }

@@ -1,7 +1,13 @@
 //! A query that reads only some fields, and a large log in parts, has the answer of a whole read in order.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
+use mcpp::base::event::reducer::Reducer;
+use mcpp::base::event::{Batch, FieldDemand, Value as FieldValue};
+use mcpp::pipeline::sinks::shared::SummarySink;
+use mcpp::read::LogRequest;
 use serde_json::{Value, json};
 
 use crate::harness::{mcpp, test_dir, write_file};
@@ -119,4 +125,38 @@ fn sums_by_a_nested_field_equal_an_independent_computation() {
         write_file(dir.path(), "app.log", String::from_iter(records.iter().map(|one| format!("{one}\n"))));
     let expected = Vec::from_iter(sums.iter().map(|(route, sum)| json!({ "http.route": route, "sum": sum })));
     assert_eq!(rows("stats sum(http.ms) by http.route", &path), expected);
+}
+
+/// Counts the records that have the field `unread`.
+struct WholeRecords(Arc<AtomicUsize>);
+
+impl Reducer for WholeRecords {
+    type Delta = ();
+
+    fn absorb(&self, (): &mut (), batch: &Batch) {
+        let whole = batch.rows.iter().filter(|row| batch.own_value(row, b"unread") != FieldValue::Missing);
+        self.0.fetch_add(whole.count(), Ordering::Relaxed);
+    }
+
+    fn merge(&self, (): &mut (), (): &mut ()) {}
+}
+
+impl SummarySink for WholeRecords {}
+
+/// The comparisons above would also pass if no read were narrow.
+#[tokio::test]
+async fn a_request_for_one_field_leaves_out_the_others() {
+    const RECORDS: usize = 10_000;
+    let dir = test_dir();
+    let line = r#"{"time":"2026-05-04T15:00:00Z","level":"info","msg":"done","status":200,"unread":1}"#;
+    let path = write_file(dir.path(), "app.log", &format!("{line}\n").repeat(RECORDS));
+
+    for (name, expected) in [("status", 1..RECORDS / 2), ("unread", RECORDS..RECORDS + 1)] {
+        let mut demand = FieldDemand::default();
+        demand.read(name);
+        let whole = Arc::new(AtomicUsize::new(0));
+        let request = LogRequest::new("query", json!({ "file": { "paths": [path] } })).in_one_lane();
+        request.uses_only(demand).reduce(WholeRecords(whole.clone())).read().unwrap().wait().await.unwrap();
+        assert!(expected.contains(&whole.load(Ordering::Relaxed)), "{name}: {whole:?}");
+    }
 }

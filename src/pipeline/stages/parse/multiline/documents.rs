@@ -35,8 +35,10 @@ impl<'a> MultilineBatch<'a> {
 
     /// The fields to which the batch's documents may be narrowed. An envelope's rules read further ones.
     fn field_need(&self) -> Option<&'a FieldNeed> {
-        let need =
-            self.parse.field_need.as_deref().filter(|_| !self.keeps_all && self.batch.layout.is_none())?;
+        if self.keeps_all || self.batch.layout.is_some() {
+            return None;
+        }
+        let need = self.parse.field_need.as_deref()?;
         (!need.depends_on_extract || self.has_tool_hits()).then_some(need)
     }
 
