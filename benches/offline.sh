@@ -4,13 +4,4 @@
 # Generates an export with tool fields, and asks each program for the records per level, and for the calls, errors and
 # duration percentiles per tool. A time counts only if the answer is right. Prints MB per CPU-second (user and system),
 # seconds of wall time and peak memory, with one thread and with two. MCPP=PATH measures another build.
-set -euo pipefail
-cd "$(dirname "$0")/.."
-
-[ -n "${MCPP:-}" ] || cargo build --quiet --release --locked --bin mcpp
-peer=target/duckdb
-if ! $peer/bin/python -c 'import duckdb' 2>/dev/null; then
-    python3 -m venv $peer
-    $peer/bin/pip install --quiet duckdb==2.0.1
-fi
-exec $peer/bin/python -B benches/offline.py "$@"
+exec "$(dirname "$0")/with-duckdb" offline.py "$@"
