@@ -1,6 +1,7 @@
 //! Feeds a test's input to the engine in place of the plan's sources.
 //!
 //! One task sends all blocks through one inline lane, so their order holds across sources.
+//! A multiline record ends with its block, and a script has no lifecycle events.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
