@@ -4,6 +4,14 @@
 //! * A setting that is not carried over is a warning. It is an error if running without it could misroute events,
 //!   weaken authentication, leave an input unread or send data that the file removes.
 //! * Events keep Filebeat's layout ([`crate::pipeline::sinks::shared::beats`]), and lines are parsed only as far as the file asks.
+//!
+//! `docs/reference/migrate.md` lists the main differences from Filebeat. These are the smaller ones:
+//!
+//! * A multiline record that a limit or a pause has ended has no `log.flags`.
+//! * A `log` input that joins the lines in Docker's wrappers omits their `attrs`.
+//! * Decoded members that are `null` are left out at the top level.
+//! * After `add_host_metadata` and the like, processors see that metadata, not decoded members of its name.
+//! * `expand_keys` affects only `drop_fields` and `include_fields`. The output always nests dotted keys.
 
 mod autodiscover;
 mod condition;
