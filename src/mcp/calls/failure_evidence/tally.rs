@@ -243,7 +243,7 @@ impl Tally {
         })
     }
 
-    /// The causes of a tool's failures, best first.
+    /// The causes of a tool's failures, best first. Each comes with at least half of them.
     pub fn causes(&self, tool: &str) -> Vec<LoggedCause> {
         let Some(failures) = self.tools.get(tool).map(|tool| tool.failures) else { return Vec::new() };
         let mut ranked = Vec::new();

@@ -49,6 +49,8 @@ pub fn find(facts: &Facts<'_>, reported: impl FnOnce() -> Vec<Finding>) -> Vec<F
         let until = if waiting.is_empty() { attempts.last_failure()? } else { facts.now };
         let unanswered = starts().count() as u64;
         let failures = failed.calls + failed.requests + unanswered;
+        // A long call that reports progress counts as served, so at least as many attempts must fail.
+        // A rejection may be the caller's own mistake, and counts as half a failure.
         let needed = limits.failures.max(attempts.progressing());
         if failures + failed.rejections / 2 < needed || until - since < CORRECTION_TIME {
             return None;

@@ -79,6 +79,7 @@ impl Grouping {
     }
 
     /// The labels that identify an alert's group. An alert about a template joins those of its `sole` deployment.
+    /// For PagerDuty they include the team, and the deployment, or else the template, or else the rule.
     fn key(&self, labels: &Labels, sole: Option<&str>) -> Labels {
         let mut labels = Cow::Borrowed(labels);
         if let Some(name) = sole {

@@ -79,6 +79,7 @@ impl Analyser<'_> {
                 missing.push(MissingLabel { name: name.clone(), merges_all, error });
             }
         };
+        // The labels that were added for `deployment` go with it, or they would keep its series apart.
         let drop_added = |dropped: &mut Vec<String>, operand: &QueryNode| {
             let own = stored.labels(operand).filter(|_| dropped.iter().any(|name| name == "deployment"));
             let is_added = |name: &&str| {
