@@ -6,10 +6,10 @@ use clap::{Arg, Command};
 
 /// The commands by task.
 const TASKS: [(&str, &[&str]); 6] = [
-    ("Read logs", &["logs", "analyze", "query"]),
+    ("Start here", &["logs", "doctor", "status", "dashboard", "analyze", "query"]),
     ("Forward logs with a pipeline", &["init", "check", "test", "run", "tap", "import"]),
-    ("Watch servers", &["list", "status", "dashboard", "tools", "metrics", "monitor", "alerts"]),
-    ("See and tune tool calls", &["doctor", "wrap", "proxy", "analyze-performance", "benchmark"]),
+    ("Watch servers", &["list", "tools", "metrics", "monitor", "alerts"]),
+    ("See and tune tool calls", &["wrap", "proxy", "analyze-performance", "benchmark"]),
     ("Deploy servers", &["deploy", "promote", "rollback", "stop", "start", "restart", "backup", "restore"]),
     (OTHER, &["dlq", "spool", "bundle", "healthcheck", "list-deployments", "completions", "man"]),
 ];

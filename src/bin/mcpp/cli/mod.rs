@@ -79,7 +79,7 @@ Examples:
 Flags fall back to environment variables: MCPP_SINCE for --since, MCPP_LOGS_FORMAT for --format of `mcpp logs`.
 Enable a switch with 1, true, yes or on; separate multiple values with newlines.";
 
-/// Collect, filter and forward the logs of containerised MCP servers.
+/// Find the tool calls and errors in the logs of MCP servers, and forward those logs.
 #[derive(Debug, Parser)]
 #[command(name = "mcpp", version,  max_term_width = 100, after_help = EXAMPLES)]
 struct Cli {
