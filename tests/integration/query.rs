@@ -179,8 +179,8 @@ fn many_groups_and_long_keys_stay_exact_beyond_the_memory() {
     );
     let wide = format!("n + '{}'", "y".repeat(3000));
     assert_eq!(
-        rows(&format!("stats count() by {wide} as key | stats count()"), &log),
-        json!([{ "count": 30_000 }])
+        rows(&format!("stats count() by {wide} as key | stats count(), first(length(key))"), &log),
+        json!([{ "count": 30_000, "first": 3301 }])
     );
     assert_eq!(
         rows(&format!("sort {wide} desc | where true | head 1 | fields n"), &log),
