@@ -149,7 +149,7 @@ async fn a_request_for_one_field_leaves_out_the_others() {
     const RECORDS: usize = 10_000;
     let dir = test_dir();
     let line = r#"{"time":"2026-05-04T15:00:00Z","level":"info","msg":"done","status":200,"unread":1}"#;
-    let path = write_file(dir.path(), "app.log", &format!("{line}\n").repeat(RECORDS));
+    let path = write_file(dir.path(), "app.log", format!("{line}\n").repeat(RECORDS));
 
     for (name, expected) in [("status", 1..RECORDS / 2), ("unread", RECORDS..RECORDS + 1)] {
         let mut demand = FieldDemand::default();
