@@ -25,7 +25,9 @@ const INTRODUCTION: &str = "{about-with-newline}\n{usage-heading} {usage}\n\n";
 
 /// The headings in their order: the commands that have one (all if none are named), its title, and its flags. A flag
 /// stands under the first heading that names it.
-const HEADINGS: [(&str, &str, &str); 17] = [
+const HEADINGS: [(&str, &str, &str); 20] = [
+    ("logs", "Selection", "all label project"),
+    ("logs", "Input", "follow since until tail file desktop"),
     (
         "logs analyze query doctor metrics test",
         "Input",
@@ -67,6 +69,7 @@ const HEADINGS: [(&str, &str, &str); 17] = [
         "cpu-warning memory-warning sustained restarts-critical restart-window tool-errors-warning",
     ),
     ("status", "Health", "tool-window probes-critical probe-window"),
+    ("logs", "Tuning", "no-seek read retry-for reorder"),
     ("", "General", "log rules"),
 ];
 
