@@ -242,6 +242,23 @@ fn manual_examples_are_valid() {
 }
 
 #[test]
+fn the_example_of_each_source_and_sink_is_valid() {
+    const SOURCE: &str = "sources: { piped: { stdin: {} } }\n";
+    const SINK: &str = "sinks: { screen: { console: {} } }\n";
+    let kinds = mcpp::pipeline::plan::build::kinds();
+    let sources = kinds.sources.iter().map(|kind| [reference::example("sources", kind.name), SINK]);
+    let sinks = kinds.sinks.iter().map(|kind| [SOURCE, reference::example("sinks", kind.name)]);
+
+    let dir = harness::test_dir();
+    for [source, sink] in sources.chain(sinks) {
+        let text = format!("{source}stages: [ {{ parse: auto }}, {{ extract: tools }} ]\n{sink}");
+        harness::mcpp(["check", &harness::write_file(dir.path(), "example.yaml", &text)])
+            .output()
+            .assert_code(0);
+    }
+}
+
+#[test]
 fn manual_expressions_are_valid() {
     let page = written_pages();
     let mut count = 0;

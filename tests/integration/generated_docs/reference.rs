@@ -213,8 +213,20 @@ fn write_functions(out: &mut String) {
     }
 }
 
+/// The example of a kind of `sources` or `sinks`.
+pub fn example(section: &str, kind: &str) -> &'static str {
+    let heading = format!("{section} {kind}\n");
+    let found = include_str!("examples.txt").split("--- ").find_map(|entry| entry.strip_prefix(&heading));
+    found.unwrap_or_else(|| panic!("add `--- {section} {kind}` to examples.txt"))
+}
+
 fn write_kind(out: &mut String, category: &str, kind: &ComponentKind, shared: &[&String]) {
     let _ = writeln!(out, "## {category} `{}`\n", kind.name);
+    // A stage's description starts with its example.
+    if category != "Stage" {
+        let _ =
+            writeln!(out, "```yaml\n{}```\n", example(&format!("{}s", category.to_lowercase()), kind.name));
+    }
     let schema = (kind.schema)().to_value();
     match schema["description"].as_str() {
         Some(text) => {
