@@ -87,6 +87,9 @@ responses! {
         /// Default log driver.
         #[serde(rename = "LoggingDriver")]
         log_driver: Option<String>,
+        /// Names and values that describe the image store.
+        #[serde(rename = "DriverStatus")]
+        storage: Vec<Vec<String>>,
     }
 
     /// An element of `/containers/json`.

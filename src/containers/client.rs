@@ -1,7 +1,8 @@
 //! Container engine client: HTTP/1.1 over a unix socket, TCP or TLS.
 //!
 //! * `/_ping` shows whether an engine is alive, because a busy engine still answers it at once.
-//! * The API version is negotiated once: the newest that both sides support.
+//! * The API version is negotiated once: the newest that both sides support. Settings are sent with the engine's newest, because it
+//!   drops those that a request's version lacks.
 //! * Connecting has a timeout. So does reading, except for followed responses.
 //! * Buffered responses have a size limit; all others are streamed.
 //! * Each request has its own connection, closed when the response is dropped.
@@ -44,8 +45,9 @@ pub use exec::{Exec, Shell};
 /// Oldest supported API version.
 const MIN_API_VERSION: ApiVersion = ApiVersion { major: 1, minor: 24 };
 
-/// Newest API version with known response formats.
-const MAX_API_VERSION: ApiVersion = ApiVersion { major: 1, minor: 47 };
+/// Newest API version with known response formats. From 1.52 on, a container's description does not tell a fixed MAC address from one
+/// that the engine has chosen.
+const MAX_API_VERSION: ApiVersion = ApiVersion { major: 1, minor: 51 };
 
 /// Maximum wait for `/_ping`; short because a user is waiting.
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
@@ -146,6 +148,7 @@ struct Identity {
     product: EngineProduct,
     version: String,
     api: ApiVersion,
+    newest_api: ApiVersion,
 }
 
 impl Identity {
@@ -154,7 +157,7 @@ impl Identity {
     fn of_podman(ping: &Parts) -> Option<Identity> {
         let api = ApiVersion::parse(header(ping, "api-version")?)?;
         let version = header(ping, "libpod-api-version")?.to_owned();
-        let identity = Identity { product: EngineProduct::Podman, version, api };
+        let identity = Identity { product: EngineProduct::Podman, version, api, newest_api: api };
         (MIN_API_VERSION..=MAX_API_VERSION).contains(&api).then_some(identity)
     }
 
@@ -173,7 +176,7 @@ impl Identity {
         };
         let podman = info.components.iter().filter_map(|c| c.name.as_deref()).any(|n| n.contains("Podman"));
         let product = if podman { EngineProduct::Podman } else { EngineProduct::Docker };
-        Ok(Identity { product, version: info.version.unwrap_or_default(), api })
+        Ok(Identity { product, version: info.version.unwrap_or_default(), api, newest_api: theirs })
     }
 }
 
@@ -231,6 +234,11 @@ impl Client {
     /// The negotiated API version.
     pub fn api(&self) -> ApiVersion {
         self.inner.identity.api
+    }
+
+    /// The API version in which containers and networks are created.
+    pub fn newest_api(&self) -> ApiVersion {
+        self.inner.identity.newest_api
     }
 
     /// Requests a path without the version prefix, such as `/containers/ID/logs?stdout=1`. A status other than 2xx

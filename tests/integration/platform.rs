@@ -239,7 +239,7 @@ fn explicit_engine_has_no_fallback() {
 #[test]
 fn api_version_is_negotiated() {
     for (newest, least, spoken) in
-        [("1.41", "1.12", "/v1.41/"), ("1.52", "1.44", "/v1.47/"), ("1.30", "1.24", "/v1.30/")]
+        [("1.41", "1.12", "/v1.41/"), ("1.52", "1.44", "/v1.51/"), ("1.30", "1.24", "/v1.30/")]
     {
         let engine = MockEngine::start(move |path| match path {
             "/version" => {
@@ -250,6 +250,31 @@ fn api_version_is_negotiated() {
         run(&engine, &["list"]).assert_code(0).assert_no_stderr();
         let requested = engine.requests();
         assert!(requested[2].starts_with(spoken), "{requested:?}");
+    }
+}
+
+#[test]
+fn with_the_store_of_containerd_a_backup_asks_whether_an_image_can_be_pulled() {
+    for (status, warns) in [(200, false), (403, true)] {
+        let listed =
+            json!([{ "Id": "ab", "Names": ["/shop"], "State": "created", "Labels": { "template": "shop" } }]);
+        let engine = MockEngine::with_containers(listed, move |path| {
+            let store = json!({ "DriverStatus": [["driver-type", "io.containerd.snapshotter.v1"]] });
+            let described =
+                json!({ "Id": "ab", "Name": "/shop", "Image": "cd", "Config": { "Image": "shop:1" } });
+            Some(match path.split('?').next()? {
+                "/info" => Reply::Json(200, store),
+                "/containers/ab/json" => Reply::Json(200, described),
+                "/images/cd/json" => Reply::Json(200, json!({ "RepoDigests": ["shop@sha256:cd"] })),
+                other if other.starts_with("/distribution/") => {
+                    Reply::Json(status, json!({ "Descriptor": {}, "Platforms": [] }))
+                }
+                _ => return None,
+            })
+        });
+        let file = engine.dir().join("backup.tar.gz").display().to_string();
+        let done = run(&engine, &["backup", "--output", &file]).assert_code(0);
+        assert_eq!(done.stderr.contains("docker save"), warns, "{}", done.stderr);
     }
 }
 

@@ -23,8 +23,7 @@ impl Client {
         let create = async |docker: Docker| {
             docker.create_container(Some(options), ContainerCreateBody::default()).await
         };
-        let client = self.waiting(self.timeouts.read.max(ACTION_TIMEOUT));
-        Ok(client.with_body("/containers/create", Some(body.to_string()), create).await?.id)
+        Ok(self.send_settings("/containers/create", body, create).await?.id)
     }
 
     /// Starts the container. Succeeds if it already runs.
@@ -88,15 +87,14 @@ impl Client {
 
     /// Creates a network.
     pub async fn create_network(&self, body: Value) -> Result<(), ClientError> {
-        let create = async |docker: Docker, _: &str| docker.create_network(from_value(body)?).await.map(drop);
-        self.act("networks", "create", "", create).await
+        let create = async |docker: Docker| docker.create_network(Default::default()).await.map(drop);
+        self.send_settings("/networks/create", body, create).await
     }
 
     /// Attaches a container to a further network.
     pub async fn connect_network(&self, name: &str, body: Value) -> Result<(), ClientError> {
-        let connect =
-            async |docker: Docker, name: &str| docker.connect_network(name, from_value(body)?).await;
-        self.act("networks", name, "/connect", connect).await
+        let connect = async |docker: Docker| docker.connect_network(name, Default::default()).await;
+        self.send_settings(&format!("/networks/{name}/connect"), body, connect).await
     }
 
     /// Removes a network.
@@ -131,6 +129,16 @@ impl Client {
         client
             .with_bollard(&format!("/{kind}/{name}{suffix}"), async |docker| request(docker, name).await)
             .await
+    }
+
+    async fn send_settings<T>(
+        &self,
+        path: &str,
+        body: Value,
+        request: impl AsyncFnOnce(Docker) -> Result<T, Error>,
+    ) -> Result<T, ClientError> {
+        let client = self.waiting(self.timeouts.read.max(ACTION_TIMEOUT));
+        client.with_body(path, Some(body.to_string()), request).await
     }
 
     fn waiting(&self, read: Duration) -> Client {

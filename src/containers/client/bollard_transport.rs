@@ -28,8 +28,8 @@ impl Client {
         self.with_body(path, None, request).await
     }
 
-    /// Like [`Client::with_bollard`], but sends `body` in place of the request's. bollard's types drop the settings that
-    /// its version of the API lacks.
+    /// Like [`Client::with_bollard`], but sends `body` in place of the request's, and with the engine's newest API.
+    /// bollard's types drop the settings that their version of the API lacks.
     pub(super) async fn with_body<T>(
         &self,
         path: &str,
@@ -83,6 +83,7 @@ impl Client {
         // The task ends when the sender and the response are dropped.
         tasks::spawn(connection.with_upgrades());
         let sender = Mutex::new(sender);
+        let api = if body.is_some() { self.newest_api() } else { self.api() };
         let transport = move |mut request: BollardRequest| {
             // bollard builds an absolute URL, which only a proxy expects.
             let path = request.uri().path_and_query().map_or("/", |path| path.as_str());
@@ -102,7 +103,6 @@ impl Client {
                 Ok(response)
             }
         };
-        let api = self.api();
         let version = ClientVersion { major_version: api.major as usize, minor_version: api.minor as usize };
         Docker::connect_with_custom_transport(transport, Some("http://engine"), u64::MAX, &version)
     }

@@ -5,11 +5,11 @@ fn negotiates_newest_common_version() {
     let api = |text: &str| ApiVersion::parse(text).unwrap();
     for (theirs, least, agreed) in [
         ("1.41", "1.12", Some("1.41")),
-        ("1.52", "1.44", Some("1.47")),
-        ("1.60", "1.50", Some("1.50")),
+        ("1.52", "1.44", Some("1.51")),
+        ("1.60", "1.55", Some("1.55")),
         ("1.24", "1.12", Some("1.24")),
         ("1.22", "1.12", None),
-        ("2.0", "1.24", Some("1.47")),
+        ("2.0", "1.24", Some("1.51")),
     ] {
         assert_eq!(negotiate_version(api(theirs), api(least)), agreed.map(api), "{theirs}");
     }

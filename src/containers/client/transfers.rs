@@ -13,11 +13,13 @@ use futures_util::{Stream, StreamExt};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::{Client, ClientError, ReadTimeout};
+use super::{Client, ClientError, ReadTimeout, Timeouts};
 use crate::containers::log_frames;
 
 /// A stream that is silent for this long has failed.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
+
+const REGISTRY_TIMEOUT: Duration = Duration::from_secs(10);
 
 const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -54,6 +56,19 @@ impl Client {
             Ok(())
         })
         .await
+    }
+
+    /// Has the engine ask a registry for an image, and fails unless it could be pulled.
+    pub async fn find_in_registry(
+        &self,
+        reference: &str,
+        credentials: Option<DockerCredentials>,
+    ) -> Result<(), ClientError> {
+        let find = async |docker: bollard::Docker| {
+            docker.inspect_registry_image(reference, credentials).await.map(drop)
+        };
+        let client = self.clone().with_timeouts(Timeouts { read: REGISTRY_TIMEOUT, ..self.timeouts });
+        client.with_bollard(&format!("/distribution/{reference}/json"), find).await
     }
 
     /// Sends a path of the container to `out` as a tar archive. Ends early if `out` is closed.

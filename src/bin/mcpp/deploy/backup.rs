@@ -251,17 +251,7 @@ impl Deployer {
         manifest
             .sections
             .extend(templates.map(|dir| Section::Templates(self.host.to_absolute(&dir.to_string_lossy()))));
-        let local: BTreeSet<&str> = manifest
-            .containers
-            .iter()
-            .filter(|spec| spec.image.digest.is_none())
-            .map(|spec| &*spec.image.reference)
-            .collect();
-        for image in local {
-            self.reporter.notice(&format!(
-                "the image {image} is not included, and no registry has it; keep a copy with `docker save`"
-            ));
-        }
+        self.report_unpullable_images(&manifest.containers).await;
         Ok(manifest)
     }
 

@@ -1,10 +1,12 @@
 //! Image references, and pulls with the user's stored credentials.
 
+use std::collections::BTreeSet;
+
 use bollard::auth::DockerCredentials;
 use docker_credential::{CredentialRetrievalError, DockerCredential};
 use serde_json::Value;
 
-use super::spec::text;
+use super::spec::{ContainerSpec, text};
 use super::{DeployError, Deployer};
 use mcpp::base::net::tasks;
 use mcpp::containers::{Client, ClientError, EngineProduct};
@@ -105,6 +107,34 @@ impl Deployer {
         Ok(())
     }
 
+    /// Names the images of a backup that a restore on another machine could not pull.
+    pub(super) async fn report_unpullable_images(&self, containers: &[ContainerSpec]) {
+        // containerd's store gives a digest to every image, also to one that was built or loaded.
+        let storage = self.client.info().await.map(|info| info.storage).unwrap_or_default();
+        let must_ask = storage.iter().flatten().any(|word| word.starts_with("io.containerd.snapshotter"));
+
+        let images =
+            BTreeSet::from_iter(containers.iter().map(|spec| (&spec.image.reference, &spec.image.digest)));
+        let reports = images.into_iter().map(async |(image, digest)| {
+            let reason = match digest {
+                None => "no registry has it",
+                Some(digest) if must_ask && !self.is_in_registry(digest).await => {
+                    "its registry does not confirm that it has it"
+                }
+                Some(_) => return,
+            };
+            self.reporter.notice(&format!(
+                "the image {image} is not included, and {reason}; keep a copy with `docker save`"
+            ));
+        });
+        futures_util::future::join_all(reports).await;
+    }
+
+    async fn is_in_registry(&self, reference: &str) -> bool {
+        let credentials = self.credentials(registry_of(reference)).await;
+        self.client.find_in_registry(reference, credentials).await.is_ok()
+    }
+
     async fn credentials(&self, registry: &str) -> Option<DockerCredentials> {
         let (server, is_podman) = (registry.to_owned(), self.client.product() == EngineProduct::Podman);
         // A credential helper is a program, which may wait for the user.
@@ -123,7 +153,7 @@ impl Deployer {
             }
             Err(CredentialRetrievalError::HelperCommunicationError) => {
                 self.reporter.notice(
-                    "cannot run the credential helper of Docker's config.json; pulling without credentials",
+                    "cannot run the credential helper of Docker's config.json; going on without credentials",
                 );
                 None
             }

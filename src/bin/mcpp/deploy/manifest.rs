@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::path::{Component, Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::image::check_reference;
-use super::spec::{ContainerSpec, MountSource, check_name, elements, text};
+use super::spec::{ContainerSpec, MountSource, check_name, elements, object, text};
 use mcpp::containers::group::GroupState;
 
 /// The version of the backup format that this release writes.
@@ -68,12 +68,15 @@ pub struct NetworkSpec {
     pub driver: String,
     /// Whether it has no route to other networks.
     pub is_internal: bool,
-    /// Its address ranges, as in `IPAM.Config` of the engine's API. If there are none, a free subnet is chosen.
+    /// Its address ranges, as in `IPAM.Config` of the engine's API. If none is for IPv4, a free subnet is chosen.
     pub ranges: Vec<Value>,
     /// The driver's options.
     pub options: BTreeMap<String, String>,
     /// Its labels.
     pub labels: BTreeMap<String, String>,
+    /// Its other settings that are not the default, as in the body of the engine's request `/networks/create`.
+    #[serde(default, skip_serializing_if = "Map::is_empty")]
+    pub settings: Map<String, Value>,
 }
 
 /// A volume.
@@ -91,27 +94,83 @@ fn text_map(value: &Value) -> BTreeMap<String, String> {
     serde_json::from_value(value.clone()).unwrap_or_default()
 }
 
+fn is_ipv6(range: &Value) -> bool {
+    text(&range["Subnet"]).contains(':')
+}
+
 impl NetworkSpec {
     pub(super) fn from_engine(described: &Value) -> NetworkSpec {
+        let addresses = &described["IPAM"];
+        let ranges = elements(&addresses["Config"]).to_vec();
+        let mut settings = object(described);
+        settings.retain(|key, value| match key.as_str() {
+            "EnableIPv6" | "Attachable" => *value == true,
+            // Podman has the member, and never sets it.
+            "EnableIPv4" => *value == false && !ranges.is_empty() && ranges.iter().all(is_ipv6),
+            _ => false,
+        });
+        if !matches!(text(&addresses["Driver"]).as_str(), "" | "default" | "host-local") {
+            settings.insert(
+                "IPAM".into(),
+                json!({ "Driver": addresses["Driver"], "Options": addresses["Options"] }),
+            );
+        }
+
         NetworkSpec {
             driver: text(&described["Driver"]),
             is_internal: described["Internal"] == true,
-            ranges: elements(&described["IPAM"]["Config"]).to_vec(),
+            ranges,
             options: text_map(&described["Options"]),
             labels: text_map(&described["Labels"]),
+            settings,
         }
     }
 
+    /// Whether any free subnet will do. The addresses of a macvlan, for one, are those of a physical network.
+    fn is_relocatable(&self) -> bool {
+        matches!(self.driver.as_str(), "" | "bridge") && !self.settings.contains_key("IPAM")
+    }
+
+    /// Leaves its IPv4 addresses to the engine that restores it. Docker before 27 chooses none for IPv6.
+    pub(super) fn forget_subnet(&mut self) {
+        if self.is_relocatable() {
+            self.ranges.retain(is_ipv6);
+        }
+    }
+
+    /// The ranges with which to try to create it, the best first. `subnets` may be free.
+    pub(super) fn candidates(&self, subnets: &[&str]) -> Vec<Vec<Value>> {
+        if !self.is_relocatable() || !self.ranges.iter().all(is_ipv6) {
+            return vec![self.ranges.clone()];
+        }
+
+        let subnets = if self.settings.contains_key("EnableIPv4") { &[] } else { subnets };
+        let ipv4 = subnets.iter().map(|subnet| vec![json!({ "Subnet": subnet })]).chain([Vec::new()]);
+        let mut all = Vec::from_iter(ipv4.clone().map(|ranges| [ranges, self.ranges.clone()].concat()));
+        if !self.ranges.is_empty() {
+            all.extend(ipv4);
+        }
+        all
+    }
+
     pub(super) fn to_create_body(&self, name: &str, ranges: &[Value]) -> Value {
-        json!({
+        let mut body = json!({
             "Name": name,
             "Driver": if self.driver.is_empty() { "bridge" } else { &self.driver },
             "Internal": self.is_internal,
-            "EnableIPv6": ranges.iter().any(|range| text(&range["Subnet"]).contains(':')),
-            "IPAM": (!ranges.is_empty()).then(|| json!({ "Config": ranges })),
+            "EnableIPv6": self.ranges.iter().any(is_ipv6),
             "Options": self.options,
             "Labels": self.labels,
-        })
+        });
+        for (key, value) in &self.settings {
+            body[key] = value.clone();
+        }
+        if !ranges.is_empty() {
+            let mut addresses = object(&body["IPAM"]);
+            addresses.insert("Config".into(), json!(ranges));
+            body["IPAM"] = Value::Object(addresses);
+        }
+        body
     }
 }
 
@@ -209,4 +268,43 @@ impl Manifest {
 fn check_path(path: &Path) -> Result<(), String> {
     let is_valid = path.is_absolute() && !path.components().any(|part| part == Component::ParentDir);
     if is_valid { Ok(()) } else { Err(format!("the path {} is relative or has `..`", path.display())) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The bodies with which a backup of the network is restored.
+    fn restored(described: Value) -> Vec<Value> {
+        let saved = serde_json::to_vec(&NetworkSpec::from_engine(&described)).unwrap();
+        let mut spec: NetworkSpec = serde_json::from_slice(&saved).unwrap();
+        spec.forget_subnet();
+        spec.candidates(&["10.1.0.0/24"]).iter().map(|ranges| spec.to_create_body("front", ranges)).collect()
+    }
+
+    #[test]
+    fn a_restored_network_keeps_its_address_families() {
+        let (ipv4, ipv6) = (json!({ "Subnet": "172.18.0.0/16" }), json!({ "Subnet": "fd12::/64" }));
+
+        let both =
+            restored(json!({ "EnableIPv4": true, "EnableIPv6": true, "IPAM": { "Config": [ipv4, ipv6] } }));
+        assert_eq!(both[0]["IPAM"]["Config"], json!([{ "Subnet": "10.1.0.0/24" }, ipv6]));
+        assert!(both.iter().all(|body| body["EnableIPv6"] == true && body["EnableIPv4"].is_null()));
+        assert!(both.last().unwrap()["IPAM"].is_null());
+
+        let only_ipv6 =
+            &restored(json!({ "EnableIPv4": false, "EnableIPv6": true, "IPAM": { "Config": [ipv6] } }))[0];
+        assert_eq!(json!([only_ipv6["EnableIPv4"], only_ipv6["IPAM"]["Config"]]), json!([false, [ipv6]]));
+
+        let unlisted =
+            &restored(json!({ "EnableIPv6": true, "Attachable": true, "IPAM": { "Config": [ipv4] } }))[0];
+        assert_eq!(json!([unlisted["EnableIPv6"], unlisted["Attachable"]]), json!([true, true]));
+    }
+
+    #[test]
+    fn a_physical_network_keeps_its_addresses() {
+        let addresses = json!({ "Config": [{ "Subnet": "192.168.1.0/24", "Gateway": "192.168.1.1" }] });
+        let bodies = restored(json!({ "Driver": "macvlan", "IPAM": addresses }));
+        assert_eq!(Vec::from_iter(bodies.iter().map(|body| &body["IPAM"])), [&addresses]);
+    }
 }

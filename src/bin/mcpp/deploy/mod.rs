@@ -18,6 +18,7 @@
 //! * [`lifecycle`] stops and starts existing containers.
 //! * A restore keeps the data that it replaces: a directory under another name, and a volume in a verified copy.
 
+mod api_changes;
 pub mod archive;
 pub mod backup;
 mod config_schema;

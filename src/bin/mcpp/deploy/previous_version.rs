@@ -113,6 +113,8 @@ fn subtract(spec: &mut ContainerSpec, defaults: &Value) {
             own.retain(|member, value| default.get(member) != Some(value));
             !own.is_empty()
         }
+        // Since API 1.50, an image's description has only the settings that it makes.
+        (Value::Bool(false), Value::Null) => false,
         (own, default) => *own != *default && *own != json!([]),
     });
     // The engine ignores the image's command behind another entry point.

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
 
+use super::api_changes::adapt_to_api;
 use super::engine_state::ExistingContainer;
 use super::group_lock::GroupLock;
 use super::journal::{Journal, SafetyCopy, TRANSACTION_LABEL, Undo, rename_to_new};
@@ -103,13 +104,7 @@ impl Transaction<'_> {
     /// Creates a network unless it exists.
     pub async fn create_network(&mut self, name: &str, spec: &NetworkSpec) -> Result<(), DeployError> {
         let client = &self.deployer.client;
-        let candidates = match spec.ranges.is_empty() {
-            true => {
-                let subnets = subnets::candidates(&self.deployer.host, client.product());
-                subnets.iter().map(|subnet| vec![json!({ "Subnet": subnet })]).chain([Vec::new()]).collect()
-            }
-            false => vec![spec.ranges.clone()],
-        };
+        let candidates = spec.candidates(&subnets::candidates(&self.deployer.host, client.product()));
         let mut result = Ok(());
         for ranges in candidates {
             // Docker would create a second network of the name, so look again after each overlap.
@@ -193,6 +188,10 @@ impl Transaction<'_> {
             if spec.group_state.is_some() {
                 spec.host_settings().retain(|key, _| !matches!(key.as_str(), "Dns" | "DnsOptions"));
             }
+        }
+
+        for setting in adapt_to_api(&mut spec, self.deployer.client.newest_api()) {
+            self.deployer.reporter.notice(&format!("{} loses {setting}", spec.name));
         }
 
         // Podman would also remove an existing anonymous volume that is mounted by its name.

@@ -10,7 +10,7 @@ use crate::deploy::archive::Archive;
 use crate::deploy::engine_state::{EngineState, ExistingContainer};
 use crate::deploy::host::{Host, has_data};
 use crate::deploy::image::{self, Pull};
-use crate::deploy::manifest::{NetworkSpec, Section};
+use crate::deploy::manifest::Section;
 use crate::deploy::plan::{DataRestore, Plan};
 use crate::deploy::spec::{ContainerSpec, MountSource, Readiness, text};
 use crate::deploy::{DeployError, Deployer, secrets};
@@ -426,13 +426,15 @@ impl Planner<'_> {
             }
         }
         for network in spec.networks.iter().filter(|network| !self.state.networks.contains(&network.name)) {
-            let saved = manifest.networks.get(&network.name).cloned().unwrap_or_default();
+            let mut saved = manifest.networks.get(&network.name).cloned().unwrap_or_default();
             // A fixed address needs its subnet.
             let mut attachments = manifest.containers.iter().flat_map(|other| &other.networks);
             let keeps_ranges = with_cluster_config
                 || attachments.any(|one| one.name == network.name && !one.addresses.is_empty());
-            let ranges = if keeps_ranges { saved.ranges.clone() } else { Vec::new() };
-            plan.networks.insert(network.name.clone(), NetworkSpec { ranges, ..saved });
+            if !keeps_ranges {
+                saved.forget_subnet();
+            }
+            plan.networks.insert(network.name.clone(), saved);
         }
         for mount in &spec.mounts {
             if let MountSource::Volume(volume) = &mount.source
