@@ -472,6 +472,13 @@ impl Deployment {
         matches!(self.state, ContainerState::Running | ContainerState::Paused)
     }
 
+    /// Whether a lack of memory has ended its latest run. The engine's flag alone does not say so: Docker sets it when any process is
+    /// killed, and keeps it while the others run on, until a stop ends them cleanly.
+    pub fn has_died_of_memory(&self) -> bool {
+        let is_flagged = self.details.as_ref().is_some_and(|details| details.out_of_memory);
+        is_flagged && !self.has_processes() && !matches!(self.exit_code, Some(0 | 130 | 143))
+    }
+
     /// The midpoint between the previous run and the present one, if the container was restarted. The engine timestamps
     /// a run's first lines before its start time and its last lines after its finish time.
     pub fn last_run_boundary(&self) -> Option<Nanos> {

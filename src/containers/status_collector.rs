@@ -86,6 +86,11 @@ pub struct DeploymentStatus {
 }
 
 impl DeploymentStatus {
+    /// Like [`Deployment::has_died_of_memory`], and also tells the kill at the end of a slow stop from the kernel's.
+    pub fn has_died_of_memory(&self) -> bool {
+        self.deployment.has_died_of_memory() && !self.events.stop_requested
+    }
+
     /// Combines the facts about a deployment at the time `at`.
     pub fn new(
         deployment: Deployment,

@@ -53,6 +53,18 @@ fn nonzero_exit_is_a_failure() {
 }
 
 #[test]
+fn the_kill_of_a_child_is_no_death_of_the_container() {
+    for (status, code, expected) in
+        [("running", 0, false), ("exited", 0, false), ("exited", 143, false), ("exited", 137, true)]
+    {
+        let mut one = listed(r#"{"Id":"ab","Names":["/x"]}"#);
+        let seen = format!(r#"{{"State":{{"Status":"{status}","OOMKilled":true,"ExitCode":{code}}}}}"#);
+        one.merge_details(serde_json::from_str(&seen).unwrap());
+        assert_eq!(one.has_died_of_memory(), expected, "{status} {code}");
+    }
+}
+
+#[test]
 fn inspecting_adds_the_details() {
     let mut one = listed(r#"{"Id":"ab","Names":["/x"],"State":"created","Labels":{"template":"demo"}}"#);
     let seen = r#"{"Id":"ab","Name":"/x","Created":"2026-01-27T16:47:00.5Z","RestartCount":3,"LogPath":"/l/ab-json.log",

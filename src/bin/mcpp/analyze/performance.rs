@@ -384,7 +384,7 @@ impl Observations {
             Some(sample.get("memory_bytes")? / sample.get("memory_limit_bytes")? * 100.0)
         });
         // The engine's events expire, but a container's state keeps the cause of its last exit.
-        let exit = details.finished.filter(|_| details.out_of_memory && !one.deployment.has_processes());
+        let exit = details.finished.filter(|_| one.has_died_of_memory());
         let is_down = exit.is_some() && one.health.of(Rule::Down).is_some();
         let is_reported = is_down || one.health.of(Rule::OutOfMemory).is_some();
         let killed = one.events.out_of_memory.or(exit).filter(|time| is_reported || *time >= self.since);

@@ -25,7 +25,7 @@ pub(super) fn describe_exit(container: &Deployment, earlier_restarts: u64) -> Op
         return None;
     }
     Some(match container.exit_code.filter(|code| *code != 0) {
-        _ if details.out_of_memory => "ran out of memory; raise --memory".to_owned(),
+        _ if container.has_died_of_memory() => "ran out of memory; raise --memory".to_owned(),
         Some(code) => format!("exited with code {code}"),
         None => "exited".to_owned(),
     })

@@ -38,7 +38,7 @@ pub const COLUMNS: &[ContainerMetric] = &[
     column("mcp_deployment_cpu_percent", |seen| seen.usage.as_ref()?.cpu_percent),
     column("mcp_deployment_restarts_total", |seen| Some(seen.deployment.details.as_ref()?.restarts? as f64)),
     column("mcp_deployment_out_of_memory", |seen| {
-        Some(f64::from(u8::from(seen.deployment.details.as_ref()?.out_of_memory)))
+        seen.deployment.details.as_ref().map(|_| f64::from(u8::from(seen.has_died_of_memory())))
     }),
     column("mcp_deployment_network_receive_bytes_total", |seen| Some(seen.usage.as_ref()?.received? as f64)),
     column("mcp_deployment_network_transmit_bytes_total", |seen| Some(seen.usage.as_ref()?.sent? as f64)),

@@ -176,7 +176,7 @@ impl Container<'_> {
 
     /// Whether the kernel or its own heap limit has ended its latest run.
     fn has_ended_out_of_memory(&self) -> bool {
-        self.details.out_of_memory
+        self.status.has_died_of_memory()
             || self.details.finished.is_some_and(|exit| heap_error(self.error_lines(), exit).is_some())
     }
 

@@ -134,7 +134,8 @@ impl ContainerRecord {
         self.out_of_memory = self.out_of_memory.max(status.events.out_of_memory);
         if details.out_of_memory {
             // The flag lasts until the next start, so only these times are certain.
-            self.out_of_memory = self.out_of_memory.max(details.started).max(details.finished);
+            let death = details.finished.filter(|_| status.has_died_of_memory());
+            self.out_of_memory = self.out_of_memory.max(details.started).max(death);
         }
         self.has_missed_polls = false;
         self.has_just_ended =
@@ -182,7 +183,7 @@ impl ContainerRecord {
         if std::mem::replace(&mut self.run, details.started) != details.started || one.state.is_active() {
             self.exit_cause = ExitCause::Unknown;
         }
-        let may_be_stop = fits_a_stop(one.exit_code) && !details.out_of_memory;
+        let may_be_stop = fits_a_stop(one.exit_code) && !one.has_died_of_memory();
         // Only a request keeps the engine from applying the restart policy.
         let defies_policy = one.should_run && one.state == ContainerState::Exited && details.error.is_none();
         let is_recent = events.exits.last().is_none_or(|end| status.at - end < MAX_EXIT_AGE);
