@@ -242,3 +242,36 @@ sinks:
     run.stop().assert_code(0);
     exporter.stop();
 }
+
+#[test]
+#[ignore = "needs prometheus"]
+fn exported_rules_fire_on_scraped_series() {
+    let (dir, target) = (test_dir(), port());
+    let rules = r#"
+evaluation_interval: 1s
+alerts:
+  - name: all_fast
+    condition: |
+      sum(mcp_tool_duration_seconds_bucket{le="1"}) == sum({le = '5', __name__="mcp_tool_duration_seconds_bucket"})
+defaults: { tool_failing: { percent: 5 } }"#;
+    write_file(dir.path(), "alerts.yaml", rules);
+    mcpp(["alerts", "export", "alerts.yaml"]).current_dir(dir.path()).output().assert_code(0);
+    let pipeline = format!(
+        "sources: {{ app: {{ file: {{ paths: [app.log] }} }} }}
+stages: [ {{ parse: auto }}, {{ extract: tools }} ]
+sinks: {{ scrape: {{ stages: [ {{ metrics: tools }} ], prometheus: {{ listen: '127.0.0.1:{target}' }} }} }}"
+    );
+    write_file(dir.path(), "pipeline.yaml", pipeline);
+    let log = write_file(dir.path(), "app.log", "");
+
+    let prometheus = Prometheus::with_features(dir.path(), &[target], "");
+    let run = mcpp(["run", "pipeline.yaml", "--data-dir", "data"]).current_dir(dir.path()).start();
+    let mut written = 0;
+    wait_until("both alerts", || {
+        append(&log, calls(written..written + 20));
+        written += 20;
+        prometheus.value(r#"count(ALERTS{alertname=~"all_fast|tool_failing", alertstate="firing"})"#)
+            == Some(2.0)
+    });
+    run.stop().assert_code(0);
+}

@@ -1,4 +1,4 @@
-"""The integration tests that need only a search server, or only Podman, pass on recent versions of them."""
+"""The integration tests that need only a search server, Podman or Prometheus pass on recent versions of them."""
 
 import os
 import subprocess
@@ -46,3 +46,6 @@ class RecentServers(unittest.TestCase):
 
     def test_podman_5(self) -> None:
         self.assert_tests_pass("podman", "5.8", part="podman")
+
+    def test_prometheus_3(self) -> None:
+        self.assert_tests_pass("prometheus", "3.16.0", part="prometheus")

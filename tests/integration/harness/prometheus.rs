@@ -16,12 +16,23 @@ pub struct Prometheus {
 }
 
 impl Prometheus {
-    /// Starts a Prometheus that scrapes these ports every 500 ms and accepts remote writes.
+    /// Like [`Prometheus::with_features`], with exemplars, and with native histograms in place of buckets.
     pub fn start(dir: &Path, targets: &[u16]) -> Prometheus {
+        Prometheus::with_features(dir, targets, "native-histograms,exemplar-storage")
+    }
+
+    /// Starts a Prometheus that scrapes these ports and evaluates the directory's `*.rules.yml` every 500 ms, and accepts remote writes.
+    pub fn with_features(dir: &Path, targets: &[u16], features: &str) -> Prometheus {
         let port = port();
         let targets: Vec<String> = targets.iter().map(|target| format!("'127.0.0.1:{target}'")).collect();
+        // In version 3, a setting has replaced the feature.
+        let is_version_3 =
+            std::env::var("MCPP_TEST_PROMETHEUS_VERSION").is_ok_and(|version| version.starts_with("3."));
+        let native =
+            if is_version_3 && features.contains("native") { ", scrape_native_histograms: true" } else { "" };
         let config = format!(
-            "global: {{ scrape_interval: 500ms, scrape_timeout: 500ms }}\n\
+            "global: {{ scrape_interval: 500ms, scrape_timeout: 500ms, evaluation_interval: 500ms{native} }}\n\
+             rule_files: ['*.rules.yml']\n\
              scrape_configs: [ {{ job_name: scraped, static_configs: [ {{ targets: [{}] }} ] }} ]\n",
             targets.join(", ")
         );
@@ -32,7 +43,7 @@ impl Prometheus {
             .arg(format!("--storage.tsdb.path={}", dir.join("tsdb").display()))
             .arg(format!("--web.listen-address=127.0.0.1:{port}"))
             .arg("--web.enable-remote-write-receiver")
-            .arg("--enable-feature=native-histograms,exemplar-storage")
+            .arg(format!("--enable-feature={features}"))
             .stdout(Stdio::null())
             .stderr(log)
             .spawn()

@@ -70,7 +70,7 @@ pub fn to_prometheus(config: &AlertsConfig, watchdog: bool) -> RuleExport {
         rules.push(ExportedRule {
             alert: name(!rule.is_recording),
             record: name(rule.is_recording),
-            expr: query.text().to_owned(),
+            expr: query.to_prometheus_text(),
             pending_for: duration(rule.pending_for),
             keep_firing_for: duration(rule.keep_firing_for),
             labels: texts(&rule.labels),
@@ -98,7 +98,10 @@ fn difference(rule: DefaultRule) -> Option<&'static str> {
             "also counts wrong arguments and unknown tools, misses open calls, ignores a tool's past and `tool_thresholds`, and uses one threshold for its start and end"
         }
         DefaultRule::OutOfMemory => {
-            "misses a crash at the heap limit, and a kill if the container restarts before the next scrape"
+            "misses a crash at the heap limit, the kill of a child process, and a kill if the container restarts before the next scrape"
+        }
+        DefaultRule::Slower(_) => {
+            "needs buckets; with native histograms, set `always_scrape_classic_histograms`"
         }
         DefaultRule::HealthCheck => "also fires for a crash loop or a hang",
         DefaultRule::CoverageLost(_) => "also fires without traffic",

@@ -43,6 +43,8 @@ pub struct Query {
     text: String,
     root: tree::QueryNode,
     selectors: Vec<SelectorUse>,
+    /// The place of each bucket's bound in `text`, in order, with the spelling that the series have.
+    bounds: Vec<(Range<usize>, String)>,
 }
 
 impl Query {
@@ -54,6 +56,15 @@ impl Query {
     /// The expression as written.
     pub fn text(&self) -> &str {
         &self.text
+    }
+
+    /// The expression for Prometheus, which compares a bucket's bound as text.
+    pub fn to_prometheus_text(&self) -> String {
+        let mut text = self.text.clone();
+        for (span, bound) in self.bounds.iter().rev() {
+            text.replace_range(span.clone(), &format!("\"{bound}\""));
+        }
+        text
     }
 
     #[cfg(test)]

@@ -31,12 +31,13 @@ const MAX_REGEX_BYTES: usize = 1 << 20;
 
 pub fn compile(text: &str) -> Result<Query, QueryError> {
     let (expr, tokens) = syntax::parse(text)?;
-    let mut compiler = QueryCompiler { tokens: &tokens, span: 0..text.len(), selectors: Vec::new() };
+    let mut compiler =
+        QueryCompiler { tokens: &tokens, span: 0..text.len(), selectors: Vec::new(), bounds: Vec::new() };
     if expr.value_type() == ValueType::Scalar {
         return Err(compiler.error("the condition is a plain number; compare a metric, as in `METRIC > 1`"));
     }
     let root = compiler.node(&expr)?;
-    Ok(Query { text: text.to_owned(), root, selectors: compiler.selectors })
+    Ok(Query { text: text.to_owned(), root, selectors: compiler.selectors, bounds: compiler.bounds })
 }
 
 struct QueryCompiler<'a> {
@@ -45,6 +46,7 @@ struct QueryCompiler<'a> {
     /// The place of the last name or operator.
     span: Range<usize>,
     selectors: Vec<SelectorUse>,
+    bounds: Vec<(Range<usize>, String)>,
 }
 
 impl QueryCompiler<'_> {
@@ -98,6 +100,7 @@ impl QueryCompiler<'_> {
                 ));
             }
         };
+        let rest = self.tokens;
         let span = self.seek(&metric);
         if !selector.matchers.or_matchers.is_empty() {
             return Err(self.error("`or` between matchers is not supported; write `label=~\"a|b\"`"));
@@ -106,7 +109,7 @@ impl QueryCompiler<'_> {
             if let MatchOp::Re(pattern) | MatchOp::NotRe(pattern) = &mut matcher.op {
                 *pattern = self.regex(pattern.as_str())?;
             } else if matcher.name == "le" && metric.contains("bucket") {
-                matcher.value = matcher.value.parse().map_or(matcher.value.clone(), format_bound);
+                self.respell_bound(matcher, rest);
             }
         }
         let offset = match selector.offset {
@@ -123,6 +126,20 @@ impl QueryCompiler<'_> {
         }
         self.selectors.push(selector);
         Ok(self.selectors.len() - 1)
+    }
+
+    /// Gives the bound of a matcher the spelling of the series. `tokens` include the matcher's.
+    fn respell_bound(&mut self, matcher: &mut Matcher, tokens: &[QueryToken<'_>]) {
+        let Ok(bound) = matcher.value.parse().map(format_bound) else { return };
+        let done = self.bounds.last().map_or(0, |(span, _)| span.end);
+        let written = ["le", &matcher.op.to_string(), &matcher.value];
+        let is_matcher = |three: &&[QueryToken<'_>]| {
+            three[0].span.start >= done
+                && three.iter().map(|token| token.text.trim_matches(['"', '\'', '`'])).eq(written)
+        };
+        self.bounds
+            .extend(tokens.windows(3).find(is_matcher).map(|three| (three[2].span.clone(), bound.clone())));
+        matcher.value = bound;
     }
 
     fn regex(&self, pattern: &str) -> Result<Regex, QueryError> {
