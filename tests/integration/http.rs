@@ -309,7 +309,7 @@ fn tls_verifies_the_server_and_presents_a_client_certificate() {
 fn check_connect_reports_on_every_sink() {
     let (good, dir) = (accepting_server(), test_dir());
     let locked = MockServer::start(|received| match received.header("authorization") {
-        Some("Basic bWU6cGFzcw==") => HttpReply::status(405),
+        Some("Basic bWU6cGFzcw==") => HttpReply::status(if received.method == "POST" { 204 } else { 405 }),
         _ => HttpReply::Full(401, vec![], b"who are you".to_vec()),
     });
     let gone = accepting_server().url();
@@ -326,7 +326,7 @@ fn check_connect_reports_on_every_sink() {
     ));
     let done = mcpp(["check", "--connect", &file]).output().assert_code(0);
     assert_eq!(done.text().lines().count(), 3, "{}", done.text());
-    assert!(done.text().contains(&format!("  b (http): {url} answers 405")), "{}", done.text());
+    assert!(done.text().contains(&format!("  b (http): {url} answers 204")), "{}", done.text());
     let file =
         pipeline(format!("  c: {{ http: {{ url: '{url}' }} }}\n  d: {{ http: {{ url: '{gone}' }} }}\n"));
     let done = mcpp(["check", "--connect", &file, "--format", "json"]).output().assert_code(1);
@@ -336,6 +336,28 @@ fn check_connect_reports_on_every_sink() {
     assert!(sinks[0]["error"].as_str().unwrap().contains("401 Unauthorized"), "{output}");
     assert!(sinks[1]["error"].as_str().unwrap().contains("refused"), "{output}");
     assert!(good.requests().iter().chain(&locked.requests()).all(|received| received.body.is_empty()));
+}
+
+#[test]
+fn check_connect_goes_by_the_answer_to_the_method_of_the_sink() {
+    let check = |head: u16, post: u16, format: &str| {
+        let web = MockServer::start(move |received| {
+            HttpReply::status(if received.method == "POST" { post } else { head })
+        });
+        let sink = format!("{{ http: {{ url: '{}', format: {format} }} }}", web.url());
+        let pipeline = format!("sources: {{ in: {{ stdin: {{}} }} }}\nsinks: {{ out: {sink} }}");
+        (mcpp(["check", "--connect", "-"]).stdin(pipeline).output(), web.requests().len())
+    };
+    for head in [200, 403, 500] {
+        for (post, code) in [(200, 0), (400, 0), (401, 1), (404, 1), (500, 1)] {
+            check(head, post, "ndjson").0.assert_code(code);
+        }
+    }
+
+    // Any POST may fire a webhook.
+    let (done, requests) = check(501, 200, "event");
+    assert!(done.assert_code(0).text().contains("only an event can test"));
+    assert_eq!(requests, 1);
 }
 
 #[test]

@@ -31,6 +31,7 @@ use crate::pipeline::sinks::shared::{AnySink, Chunk, SinkKind};
 
 mod body;
 mod discards;
+mod probe;
 mod splunk;
 mod target;
 
@@ -346,6 +347,14 @@ impl UnansweredKeys {
 }
 
 impl HttpSink {
+    fn content_type(&self) -> HeaderValue {
+        HeaderValue::from_static(if self.format == BodyFormat::Ndjson {
+            "application/x-ndjson"
+        } else {
+            "application/json"
+        })
+    }
+
     /// Builds a request's URL and headers.
     fn url_and_headers(&self, request: &Request) -> Result<(Url, HeaderMap), RequestError> {
         let rejected = |what: &str| RequestError::Rejected {
@@ -362,9 +371,7 @@ impl HttpSink {
             }
         };
         let mut headers = HeaderMap::new();
-        let kind =
-            if self.format == BodyFormat::Ndjson { "application/x-ndjson" } else { "application/json" };
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+        headers.insert(CONTENT_TYPE, self.content_type());
         if let Some(encoding) = self.compression.name() {
             headers.insert(CONTENT_ENCODING, HeaderValue::from_static(encoding));
         }
@@ -546,25 +553,7 @@ impl NetworkSink for HttpSink {
     }
 
     fn probe(&self) -> BoxFuture<'_, Result<String, RequestError>> {
-        Box::pin(async {
-            let url = match &self.url {
-                Some(url) => url.clone(),
-                None => Url::parse(&self.display_url).map_err(|error| RequestError::unreachable(&error))?,
-            };
-            let mut request = self.client.request(Verb::HEAD, url);
-            for header in &self.headers {
-                if let Some(value) = &header.constant {
-                    request = request.header(&header.name, value);
-                }
-            }
-            let reply = self.client.send(request, &self.display_url, SHORT_RESPONSE_LIMIT).await?;
-            // Ingest-only servers may not support HEAD; a response is enough to show that they are reachable.
-            match reply.status.as_u16() {
-                401 | 403 | 407 | 300..=399 | 500.. => reply.check(&self.display_url)?,
-                _ => {}
-            }
-            Ok(format!("{} answers {} to HEAD", self.display_url, reply.status))
-        })
+        Box::pin(self.ask_without_events())
     }
 }
 
