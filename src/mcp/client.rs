@@ -8,6 +8,7 @@
 //! * A listing always closes its MCP session, even after an error.
 //! * A [`ProbeMode::Sessionless`] listing sends no handshake, and never uses or closes a session that the server names.
 
+mod answer_stream;
 mod call_headers;
 mod old_sse;
 mod stdio;
@@ -31,9 +32,7 @@ use crate::base::event::error_class::{METHOD_NOT_FOUND, is_about_session};
 use crate::base::event::tool_calls::STATELESS_REVISION;
 use crate::base::lexer::error_words;
 use crate::base::lexer::json_repair::parse_leniently;
-use crate::base::lexer::sse::{EventParser, EventPart};
 use crate::base::masking::mask_text;
-use crate::base::net::tasks;
 use crate::base::net::tls::{NO_SETTINGS, ServerVerifier, describe_io_error};
 use crate::base::sorting::{IntoMap as _, SharedSort as _};
 
@@ -95,6 +94,8 @@ pub enum ProbeMode {
 pub struct ToolListing {
     /// Tools, in the server's order.
     pub tools: Vec<ToolInfo>,
+    /// The tools that a client must leave out, each with the reason. `tools` has none of them.
+    pub unusable: Vec<(String, String)>,
     /// The method of the first answer that an official client rejects, and the reason.
     pub violation: Option<(&'static str, Violation)>,
     /// Server name and version, if reported.
@@ -732,14 +733,26 @@ impl McpSession {
 
     fn finish_listing(
         &mut self,
-        tools: Vec<ToolInfo>,
+        mut tools: Vec<ToolInfo>,
         server: ServerInfo,
         protocol: String,
         begun: Instant,
     ) -> ToolListing {
+        let mut unusable = Vec::new();
+        if self.endpoint.is_stateless && matches!(self.endpoint.route, Route::Http(..)) {
+            tools.retain(|tool| {
+                let Err(reason) = call_headers::check_marks(&tool.to_value()["inputSchema"]) else {
+                    return true;
+                };
+                unusable.push((tool.name.clone(), reason));
+                false
+            });
+        }
+
         let violation = self.violation.take();
         ToolListing {
             tools,
+            unusable,
             violation,
             server,
             protocol,
@@ -902,34 +915,16 @@ impl McpSession {
     }
 
     /// Reads the response to the in-flight request from a JSON body, or from an SSE stream with other messages.
-    async fn read(&mut self, mut response: Response) -> Result<RpcResponse, McpError> {
+    async fn read(&mut self, response: Response) -> Result<RpcResponse, McpError> {
         let kind = response.headers().get(CONTENT_TYPE).map_or(&b""[..], HeaderValue::as_bytes);
-        if !kind.to_ascii_lowercase().starts_with(b"text/event-stream") {
-            let delivery = Delivery::of_body(response.status(), kind);
-            let message = RpcResponse::parse(self.read_all(response).await?, delivery)?;
-            let nothing = || invalid_response("neither a result nor an error");
-            return Some(message).filter(RpcResponse::is_response).ok_or_else(nothing);
+        if kind.to_ascii_lowercase().starts_with(b"text/event-stream") {
+            return self.read_stream(response).await;
         }
-        let (mut events, mut data, mut answer) = (EventParser::default(), Vec::new(), None);
-        while let Ok(Some(piece)) = response.chunk().await {
-            self.consume_budget(piece.len())?;
-            events.push(&piece, |part| match part {
-                EventPart::Data(more) => data.extend_from_slice(more),
-                EventPart::End { .. } if answer.is_some() => {}
-                EventPart::End { name, .. } => {
-                    answer = RpcResponse::parse(std::mem::take(&mut data), Delivery::of_event(name))
-                        .ok()
-                        .filter(RpcResponse::is_response);
-                }
-            });
-            if let Some(answer) = answer {
-                // The connection can serve another request only after the end of the stream.
-                let rest = async move { while let Ok(Some(_)) = response.chunk().await {} };
-                tasks::spawn(timeout(CLOSE_TIMEOUT, rest));
-                return Ok(answer);
-            }
-        }
-        Err(McpError::CutStream)
+
+        let delivery = Delivery::of_body(response.status(), kind);
+        let message = RpcResponse::parse(self.read_all(response).await?, delivery)?;
+        let nothing = || invalid_response("neither a result nor an error");
+        Some(message).filter(RpcResponse::is_response).ok_or_else(nothing)
     }
 
     async fn read_all(&mut self, mut response: Response) -> Result<Vec<u8>, McpError> {

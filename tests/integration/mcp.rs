@@ -72,6 +72,22 @@ fn strict(requests: &RecordedRequest) -> HttpReply {
 }
 
 #[test]
+fn a_closed_event_stream_is_resumed_after_its_last_event() {
+    let serve = |http: &RecordedRequest| {
+        let tools = json!({ "tools": [{ "name": "pay", "inputSchema": { "type": "object" } }] });
+        let body = match http.header("last-event-id") {
+            None if mcp::request(http)["method"] != "tools/list" => return strict(http),
+            None => "id: a\nretry: 10\ndata:\n\nid: lost\ndata: {".to_owned(),
+            Some("a") if http.header("mcp-session-id") == Some("s-1") => "id: b\ndata:\n\n".to_owned(),
+            Some("b") => format!("id: c\ndata: {}\n\n", mcp::respond(&json!({ "id": 2 }), tools)),
+            Some(_) => return HttpReply::status(400),
+        };
+        HttpReply::Full(200, vec![("Content-Type", "text/event-stream".to_owned())], body.into_bytes())
+    };
+    assert_eq!(names(&json_of(&tools(serve, &["--format=json"]).assert_code(0))), ["pay"]);
+}
+
+#[test]
 fn works_with_a_strict_server() {
     let server = MockServer::start(strict);
     let engine = engine(&server);
@@ -339,12 +355,18 @@ fn refused_handshake_falls_back_to_the_stateless_protocol() {
             }
             let result = match (request["method"].as_str(), request["params"]["cursor"].as_str()) {
                 (Some("tools/list"), None) => json!({ "tools": [{ "name": "a" }], "nextCursor": "2" }),
-                (Some("tools/list"), _) => json!({ "tools": [{ "name": "b" }] }),
+                (Some("tools/list"), _) => {
+                    json!({ "tools": [{ "name": "b" }, { "name": "c", "inputSchema": { "x-mcp-header": "Shard" } }] })
+                }
                 _ => json!({ "_meta": { "io.modelcontextprotocol/serverInfo": { "name": "atlas" } } }),
             };
             HttpReply::json(200, &mcp::respond(&request, result))
         };
-        let offer = json_of(&tools(stateless, &["--format", "json"]).assert_code(0));
+        let offer = json_of(
+            &tools(stateless, &["--format", "json"])
+                .assert_code(0)
+                .assert_stderr_contains("leave out the tool \"c\""),
+        );
         assert_eq!(names(&offer), ["a", "b"]);
         assert_eq!((&offer["protocol"], &offer["server"]["name"]), (&json!("2026-07-28"), &json!("atlas")));
     }

@@ -3,6 +3,8 @@
 //! * Lines end with CR LF, LF or CR, and input may be split anywhere.
 //! * Data is passed on as it arrives, so memory does not depend on the size of an event.
 
+use std::time::Duration;
+
 /// Longer event names and ids are truncated.
 const MAX_VALUE: usize = 1024;
 
@@ -28,6 +30,7 @@ enum EventField {
     Data,
     Name,
     Id,
+    Retry,
     Other,
 }
 
@@ -44,6 +47,7 @@ pub struct EventParser {
     has_data: bool,
     name: Vec<u8>,
     id: Vec<u8>,
+    retry: Vec<u8>,
 }
 
 impl EventParser {
@@ -64,6 +68,11 @@ impl EventParser {
         }
     }
 
+    /// The wait before a reconnection that the stream has last asked for.
+    pub fn retry(&self) -> Option<Duration> {
+        str::from_utf8(&self.retry).ok()?.parse().ok().map(Duration::from_millis)
+    }
+
     fn continue_line(&mut self, mut text: &[u8], on_part: &mut impl FnMut(EventPart<'_>)) {
         if self.field.is_none() {
             let colon = memchr::memchr(b':', text);
@@ -79,6 +88,7 @@ impl EventParser {
             Some(EventField::Data) if !text.is_empty() => on_part(EventPart::Data(text)),
             Some(EventField::Name) => append_up_to(&mut self.name, text, MAX_VALUE),
             Some(EventField::Id) => append_up_to(&mut self.id, text, MAX_VALUE),
+            Some(EventField::Retry) => append_up_to(&mut self.retry, text, MAX_VALUE),
             _ => {}
         }
     }
@@ -88,6 +98,7 @@ impl EventParser {
             b"data" => EventField::Data,
             b"event" => EventField::Name,
             b"id" => EventField::Id,
+            b"retry" => EventField::Retry,
             _ => EventField::Other,
         };
         match field {
@@ -95,6 +106,7 @@ impl EventParser {
             EventField::Data => self.has_data = true,
             EventField::Name => self.name.clear(),
             EventField::Id => self.id.clear(),
+            EventField::Retry => self.retry.clear(),
             EventField::Other => {}
         }
         (self.field, self.after_colon) = (Some(field), true);

@@ -1,9 +1,13 @@
 //! The headers that repeat parts of a stateless call, so that a gateway can route it.
 
+use std::collections::HashSet;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use reqwest::header::{HeaderMap, HeaderName, HeaderValue};
 use serde_json::Value;
+
+const MARK: &str = "x-mcp-header";
 
 /// `Mcp-Name`, and an `Mcp-Param-*` for each argument that the tool's input schema marks.
 pub(super) fn of_call(tool: &str, input_schema: &Value, arguments: &Value) -> HeaderMap {
@@ -14,9 +18,8 @@ pub(super) fn of_call(tool: &str, input_schema: &Value, arguments: &Value) -> He
 
 fn add_marked(schema: &Value, object: &Value, headers: &mut HeaderMap) {
     for (key, property) in schema["properties"].as_object().into_iter().flatten() {
-        let name = property["x-mcp-header"]
-            .as_str()
-            .and_then(|name| HeaderName::try_from(format!("mcp-param-{name}")).ok());
+        let name =
+            property[MARK].as_str().and_then(|name| HeaderName::try_from(format!("mcp-param-{name}")).ok());
         match (&object[key], name) {
             (inner @ Value::Object(_), _) => add_marked(property, inner, headers),
             (Value::String(text), Some(name)) => _ = headers.insert(name, encode(text)),
@@ -26,6 +29,60 @@ fn add_marked(schema: &Value, object: &Value, headers: &mut HeaderMap) {
             _ => {}
         }
     }
+}
+
+/// Checks the marks in an input schema. Over HTTP, a client leaves out a tool that fails.
+pub(super) fn check_marks(input_schema: &Value) -> Result<(), String> {
+    check_schema(input_schema, Place::Root, &mut HashSet::new())
+        .map_err(|fault| format!("its `{MARK}` {fault}"))
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Place {
+    Root,
+    /// Reached from the root through `properties` alone.
+    Property,
+    Elsewhere,
+}
+
+fn check_schema(schema: &Value, place: Place, names: &mut HashSet<HeaderName>) -> Result<(), &'static str> {
+    if let Some(mark) = schema.get(MARK) {
+        let name = mark
+            .as_str()
+            .and_then(|name| HeaderName::try_from(name).ok())
+            .ok_or("is no valid name of a header")?;
+        if place != Place::Property {
+            return Err("is not on a property that only `properties` lead to");
+        }
+        if !matches!(schema["type"].as_str(), Some("string" | "integer" | "boolean")) {
+            return Err("is on a property that is no string, integer or boolean");
+        }
+        if !names.insert(name) {
+            return Err("names a header twice");
+        }
+    }
+
+    for (keyword, value) in schema.as_object().into_iter().flatten() {
+        let inner = if keyword == "properties" && place != Place::Elsewhere {
+            Place::Property
+        } else {
+            Place::Elsewhere
+        };
+        let mut check = |schema| check_schema(schema, inner, names);
+        match (keyword.as_str(), value) {
+            // These hold data.
+            ("const" | "default" | "enum" | "examples", _) => {}
+            (
+                "properties" | "patternProperties" | "dependentSchemas" | "$defs" | "definitions",
+                Value::Object(named),
+            ) => {
+                named.values().try_for_each(check)?;
+            }
+            (_, Value::Array(listed)) => listed.iter().try_for_each(check)?,
+            _ => check(value)?,
+        }
+    }
+    Ok(())
 }
 
 /// A text that a header cannot carry as it is becomes `=?base64?…?=`.
@@ -42,6 +99,27 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_mark_is_valid_only_as_the_specification_says() {
+        let marked = |kind: &str, name: Value| json!({ "type": kind, MARK: name });
+        let shard = marked("integer", json!("Shard"));
+        for (property, is_valid) in [
+            (marked("boolean", json!("Gift")), true),
+            (json!({ "properties": { "inner": shard, MARK: { "type": "string" } } }), true),
+            (json!({ "default": { MARK: "" } }), true),
+            (marked("number", json!("Price")), false),
+            (marked("string", json!("")), false),
+            (marked("string", json!("Two Words")), false),
+            (marked("string", json!(7)), false),
+            (marked("string", json!("CITY")), false),
+            (json!({ "items": { "properties": { "inner": shard } } }), false),
+            (json!({ "anyOf": [shard] }), false),
+        ] {
+            let schema = json!({ "properties": { "a": marked("string", json!("City")), "b": property } });
+            assert_eq!(check_marks(&schema).is_ok(), is_valid, "{property}");
+        }
+    }
 
     #[test]
     fn marked_arguments_become_headers() {

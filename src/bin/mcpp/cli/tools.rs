@@ -68,6 +68,9 @@ pub async fn run(args: &ToolsArgs) -> CommandResult {
     if let Some(rejection) = server.offer.rejection() {
         tracing::warn!("{}: {}", server.name, rejection.text);
     }
+    for (tool, reason) in &server.offer.unusable {
+        tracing::warn!("{}: clients leave out the tool {tool:?}: {reason}", server.name);
+    }
 
     let tools = Vec::from_iter(server.offer.tools.iter().map(ToolInfo::to_value));
     if let Some(path) = &args.save {
