@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::harness::journal::Journal;
 use crate::harness::peers::succeed;
 use crate::harness::source_run::SourceRun;
-use crate::harness::{export, mcpp, write_file};
+use crate::harness::{export, mcpp, scrape, write_file};
 
 fn prepare() -> (SourceRun, Journal) {
     let run = SourceRun::new(json!({ "journald": { "directory": "journal" } }));
@@ -98,6 +98,22 @@ fn a_hole_after_the_cursor_is_a_possible_gap() {
         .assert_stderr_contains("its numbers skip 3 entries")
         .assert_stderr_contains("gaps in which records may be missing: 1");
     assert_eq!(messages(&run), "one two three");
+}
+
+/// A crash leaves such a file, and journalctl names it at each start.
+#[test]
+#[ignore = "needs journal"]
+fn a_note_about_a_truncated_file_is_no_fault() {
+    let (run, mut journal) = prepare();
+    journal.write(["MESSAGE=one"]);
+    let head = std::fs::read(journal.file()).unwrap()[..4096].to_vec();
+    write_file(&journal.path, "system@0005-0006.journal~", head);
+
+    let process = run.start();
+    run.find("one", "id");
+    let readiness = scrape::get(run.api, "/readyz").unwrap();
+    assert!(!readiness.contains("journalctl"), "{readiness}");
+    process.stop().assert_code(0).assert_stderr_contains("ignoring file");
 }
 
 #[test]

@@ -35,13 +35,17 @@ impl Journalctl {
     }
 
     /// Fails unless there is a journal to read, and returns why a part of it is hidden. An export says neither.
+    ///
+    /// A user may lack rights, or journalctl a feature of the files. Any other note is about a single file, such as one that a crash has truncated. The export repeats it as a warning, and the
+    /// numbers of the entries show whether any are missing.
     pub async fn check(&self) -> Result<Option<String>, String> {
         let output = self.to_command().arg("--lines=0").output().await.map_err(cannot_run)?;
         let said = format!("journalctl: {}", body_excerpt(output.stderr.trim_ascii()));
-        if !output.status.success() || said.contains("No journal files") {
+        let says = |words: &str| String::from_utf8_lossy(&output.stderr).contains(words);
+        if !output.status.success() || says("No journal files") {
             return Err(format!("{said}; run mcpp in the group systemd-journal, and check `directory`"));
         }
-        Ok((!output.stderr.is_empty()).then_some(said))
+        Ok((says("not seeing messages") || says("unsupported feature")).then_some(said))
     }
 
     /// Whether the journal has nothing at a position or after it.
