@@ -28,6 +28,16 @@ static MANTISSA_BOUNDS: LazyLock<[f64; 8]> =
 pub const DURATION_BOUNDS: &[f64] =
     &[0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0, 120.0, 300.0];
 
+/// Default bounds for sizes in bytes: from 64 bytes to 1 GiB, each four times the last.
+pub const SIZE_BOUNDS: [f64; 13] = {
+    let (mut bounds, mut at) = ([0.0; 13], 0);
+    while at < bounds.len() {
+        bounds[at] = (64u64 << (2 * at)) as f64;
+        at += 1;
+    }
+    bounds
+};
+
 /// A histogram with classic and native buckets.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Histogram {

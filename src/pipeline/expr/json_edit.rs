@@ -167,6 +167,43 @@ pub fn write_only(text: &[u8], paths: &[KeyPath<'_>], out: &mut Vec<u8>) -> bool
     has_any
 }
 
+/// Appends a value without its `null`, `""`, `[]` and `{}`; nothing if it has nothing else. Returns whether it has left any out.
+pub fn write_without_empty(text: &[u8], out: &mut Vec<u8>) -> bool {
+    let (start, mut is_changed) = (out.len(), false);
+    let mut write_part = |key: Option<&[u8]>, value: &[u8], out: &mut Vec<u8>| {
+        let before = out.len();
+        match key {
+            Some(key) => write_member(key, b"", out),
+            None => write_comma(out),
+        }
+        let value_start = out.len();
+        is_changed |= write_without_empty(value, out);
+        if out.len() == value_start {
+            out.truncate(before);
+        }
+    };
+
+    if let Some(list) = elements(Value::Json(text)) {
+        out.push(b'[');
+        list.for_each(|element| write_part(None, element, out));
+        out.push(b']');
+    } else if text.starts_with(b"{") {
+        out.push(b'{');
+        json::members(text, |member| {
+            write_part(Some(&text[member.key.0..member.key.1]), &text[member.value.0..member.value.1], out)
+        });
+        out.push(b'}');
+    } else {
+        out.extend_from_slice(text);
+    }
+
+    let is_empty = matches!(&out[start..], b"null" | b"\"\"" | b"[]" | b"{}");
+    if is_empty {
+        out.truncate(start);
+    }
+    is_changed || is_empty
+}
+
 /// Whether one of the paths covers a member. Otherwise `inner` has the rest of those that enter it.
 #[inline]
 pub fn any_covers<'p>(paths: &[KeyPath<'p>], key: &[u8], json: &[u8], inner: &mut Vec<KeyPath<'p>>) -> bool {

@@ -3,6 +3,8 @@
 //! * Removes both fields set by stages and the record's own fields. The latter also leave the [text](TextEditor).
 //! * A row keeps the values that its id is derived from, so this stage never changes an id.
 
+mod empty_values;
+
 use crate::base::config::{Diags, Settings};
 use crate::base::event::{Batch, Cell, Field, FieldDemand, NO_TIME, RowFlags, Schema, Span};
 use crate::pipeline::expr::field_refs::{self, FieldNames};
@@ -12,6 +14,7 @@ use crate::pipeline::stages::fields::text_edit::{NewMessage, TextEditor, field_o
 use crate::pipeline::stages::watch::{StepList, Steps};
 
 use super::{Concealment, Map, Stage, StageKind};
+use empty_values::DropEmpty;
 
 /// `drop`
 pub const KIND: StageKind = StageKind {
@@ -26,10 +29,28 @@ pub const KIND: StageKind = StageKind {
 /// A parsed field also leaves `message` and `raw`. Dropping the message, or the key that `parse` has read it from, empties it.
 /// To remove a key that `parse` has read as the time or level, name `timestamp` or `level`; some sinks always write a time.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
-pub struct DropSettings(FieldNames);
+#[serde(untagged)]
+pub enum DropSettings {
+    /// Remove the fields of these names.
+    Names(FieldNames),
+    /// Remove fields by their value.
+    Values(DroppedValues),
+}
+
+/// The values to remove, for example `drop: { empty: true }`.
+#[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct DroppedValues {
+    /// Remove `null`, `""`, `[]` and `{}` at any depth, and the lists and objects that have nothing else. `0` and `false` stay.
+    empty: bool,
+}
 
 fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
-    let DropSettings(names) = settings.read(diags)?;
+    let names = match settings.read(diags)? {
+        DropSettings::Names(names) => names,
+        DropSettings::Values(DroppedValues { empty: true }) => return Some(Stage::Map(Box::new(DropEmpty))),
+        DropSettings::Values(DroppedValues { empty: false }) => FieldNames::Many(Vec::new()),
+    };
     for (at, name) in names.as_slice().iter().enumerate() {
         if let Some(reason) = protection_reason(field_refs::without_backticks(name)) {
             let range = names.range(settings, &[], at);
@@ -176,6 +197,48 @@ mod tests {
             assert_eq!(show_own(&batch, 0), expected, "{settings}");
             assert_eq!(show_own(&batch, 1), expected, "{settings}");
             assert_eq!(show(&batch, 0, "level"), "INFO");
+        }
+    }
+
+    /// What is left of a value, by serde's reading of it.
+    fn without_empty(value: &serde_json::Value) -> Option<serde_json::Value> {
+        use serde_json::Value::{Array, Object};
+        let left = match value {
+            Array(list) => Array(list.iter().filter_map(without_empty).collect()),
+            Object(members) => Object(
+                members
+                    .iter()
+                    .filter_map(|(key, value)| Some((key.clone(), without_empty(value)?)))
+                    .collect(),
+            ),
+            other => other.clone(),
+        };
+        (![json!(null), json!(""), json!([]), json!({})].contains(&left)).then_some(left)
+    }
+
+    #[test]
+    fn empty_values_leave_the_fields_and_the_text() {
+        let leaves =
+            [json!(null), json!(""), json!([]), json!({}), json!(0), json!(false), json!(" "), json!("null")];
+        for a in &leaves {
+            for b in &leaves {
+                let record = json!({ "a": a, "b": b, "c": { "d": a, "e": [b, { "f": a }] }, "message": "m" });
+                let mut batch = json_batch(&[&record.to_string()]);
+                apply(&stage("drop", json!({ "empty": true })).unwrap(), &mut batch);
+
+                let expected = without_empty(&record).unwrap();
+                let raw: serde_json::Value = serde_json::from_str(&show(&batch, 0, "raw")).unwrap();
+                assert_eq!(raw, expected, "{record}");
+                assert_eq!(
+                    usize::from(batch.rows[0].fields_len),
+                    expected.as_object().unwrap().len() - 1,
+                    "{record}"
+                );
+                assert_eq!(
+                    show(&batch, 0, "c"),
+                    expected.get("c").map_or("-".to_owned(), ToString::to_string)
+                );
+            }
         }
     }
 

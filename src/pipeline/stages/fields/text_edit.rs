@@ -106,7 +106,8 @@ impl TextEditor {
                 new = value;
                 is_written_in_text = true;
             }
-            if batch.cell_value(new) == batch.cell_value(old.value) {
+            if batch.cell_value(new) == batch.cell_value(old.value) && (stays || !is_null_member(batch, *old))
+            {
                 continue;
             }
 
@@ -236,6 +237,13 @@ pub fn field_of_key(batch: &Batch, row: usize, name: &str, alias_of: Option<Fiel
         }
         _ => None,
     }
+}
+
+/// Whether the text has this pair as `"key": null`.
+fn is_null_member(batch: &Batch, pair: RecordField) -> bool {
+    let after_key = &batch.text.view().onwards(pair.key)[pair.key.len()..];
+    let signs = after_key.iter().take_while(|byte| matches!(byte, b'\\' | b'"' | b':' | b' ')).count();
+    pair.value == Cell::Missing && after_key[signs..].starts_with(b"null")
 }
 
 /// Gives an edited object a key that stands before its new text, if the old key is in no text that is edited.

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use super::definition::{LabelSet, MetricDefinition, MetricSource};
 use super::deployment_labels::DeploymentLabels;
 use super::{Metrics, tool_metrics};
-use crate::base::config::units::Interval;
+use crate::base::config::units::{Interval, parse_duration_nanos, parse_size_bytes};
 use crate::base::config::{Diags, Settings};
 use crate::base::event::{Field, FieldType, SECOND, Schema, nanos};
 use crate::base::metrics::{MetricType, histogram, is_label_name, is_metric_name};
@@ -98,9 +98,33 @@ pub struct MeterSettings {
     labels: Option<FieldNames>,
     /// The metric's HELP text.
     help: Option<String>,
-    /// Upper bounds of a histogram's buckets. Default: from 1 ms to 5 minutes, in seconds. Scrapers that support native
-    /// histograms also get those, which need no bounds.
-    buckets: Option<Vec<f64>>,
+    /// Upper bounds of a histogram's buckets, such as `[0.5, 2s]` or `[1KiB, 1MiB]`. Default: from 1 ms to 5 minutes, or from 64 bytes
+    /// to 1 GiB if the name of the metric or of its field has `bytes`, `size` or `length`. Scrapers that support native histograms also
+    /// get those, which need no bounds.
+    buckets: Option<Vec<BucketBound>>,
+}
+
+/// A number, a duration or a size.
+#[derive(Deserialize, JsonSchema, Debug)]
+#[serde(untagged)]
+enum BucketBound {
+    /// In seconds or bytes.
+    Number(f64),
+    /// With a unit.
+    WithUnit(String),
+}
+
+impl BucketBound {
+    /// NaN for a text that is neither a duration nor a size.
+    fn to_number(&self) -> f64 {
+        match self {
+            BucketBound::Number(number) => *number,
+            BucketBound::WithUnit(text) => {
+                let seconds = || parse_duration_nanos(text).map(|nanos| nanos as f64 / SECOND as f64);
+                parse_size_bytes(text).map(|bytes| bytes as f64).or_else(seconds).unwrap_or(f64::NAN)
+            }
+        }
+    }
 }
 
 /// Builds the stage from its settings.
@@ -189,6 +213,25 @@ impl MeterSettings {
             (None, None) => "histogram",
         }
     }
+
+    fn bounds(&self) -> Vec<f64> {
+        match &self.buckets {
+            Some(buckets) => buckets.iter().map(BucketBound::to_number).collect(),
+            None if self.measures_sizes() => histogram::SIZE_BOUNDS.to_vec(),
+            None => histogram::DURATION_BOUNDS.to_vec(),
+        }
+    }
+
+    fn measures_sizes(&self) -> bool {
+        let (Some(metric), Some(field)) = (&self.histogram, &self.field) else { return false };
+        if let Some(known) = Field::named(field).known() {
+            return known.ty == FieldType::Bytes;
+        }
+        let names_size = |name: &str| {
+            ["bytes", "size", "length"].iter().any(|word| name.to_ascii_lowercase().contains(word))
+        };
+        !metric.ends_with("_seconds") && (names_size(metric) || names_size(field))
+    }
 }
 
 /// The sample names that a metric occupies.
@@ -243,7 +286,7 @@ fn build_label_set(config: &MeterSettings, location: &MetricRef<'_>, diags: &mut
         let message = format!("a {} needs a numeric field", kind.as_str());
         reject(config.key(), message, "write `field: NAME`");
     }
-    let bounds = config.buckets.as_deref().unwrap_or(histogram::DURATION_BOUNDS);
+    let bounds = config.bounds();
     if config.buckets.is_some() && kind != MetricType::Histogram {
         reject("buckets", format!("a {} has no buckets", kind.as_str()), "remove `buckets`");
     }
@@ -254,7 +297,7 @@ fn build_label_set(config: &MeterSettings, location: &MetricRef<'_>, diags: &mut
         reject(
             "buckets",
             "invalid bucket bounds".to_owned(),
-            "write at most 200 non-negative numbers in strictly ascending order",
+            "write at most 200 non-negative numbers, durations or sizes in strictly ascending order",
         );
     }
     let mut labels: Vec<(Arc<str>, Field)> = Vec::new();
@@ -283,7 +326,7 @@ fn build_label_set(config: &MeterSettings, location: &MetricRef<'_>, diags: &mut
         None => "Events counted by mcpp.".to_owned(),
         Some(field) => format!("`{field}` of events, read by mcpp."),
     });
-    let meter = MetricDefinition::new(name, &help, kind, source, bounds);
+    let meter = MetricDefinition::new(name, &help, kind, source, &bounds);
     (diags.findings.len() == before).then(|| LabelSet::new(labels, vec![meter]))
 }
 
@@ -336,6 +379,18 @@ impl MeterSettings {
                     _ => "use a numeric field, such as `tool.duration`",
                 };
                 diags.error(range, message, "not numeric", Some(help.into()));
+            } else if found == Some(FieldType::Bytes)
+                && kind == "histogram"
+                && self.buckets.is_none()
+                && !self.measures_sizes()
+            {
+                let help = Some("end the histogram's name with `_bytes`, or write `buckets`".into());
+                diags.warning(
+                    range,
+                    format!("`{field}` is a size, and the buckets are for durations"),
+                    "a size",
+                    help,
+                );
             }
         }
         let Some(labels) = &self.labels else { return };

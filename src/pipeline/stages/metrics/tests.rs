@@ -169,6 +169,26 @@ fn calls_in_flight_are_exposed_if_starts_and_ends_are_logged() {
 }
 
 #[test]
+fn a_histogram_of_sizes_has_buckets_for_sizes() {
+    let aggregator = aggregator(json!({ "tools": false, "own": [
+        { "histogram": "reply_bytes", "field": "sent" },
+        { "histogram": "reply", "field": "sent", "buckets": [100, "1KiB", "1.5MB"] },
+        { "histogram": "wait", "field": "wait", "buckets": ["250ms", 1] },
+    ] }));
+    let shown = count(&*aggregator, &[json_batch(&[r#"{"sent":2000,"wait":"100ms"}"#])]);
+    for (name, bound, count) in [
+        ("reply_bytes", "1024.0", 0),
+        ("reply_bytes", "4096.0", 1),
+        ("reply", "1024.0", 0),
+        ("reply", "1500000.0", 1),
+        ("wait", "0.25", 1),
+    ] {
+        let line = format!("{name}_bucket{{le=\"{bound}\"}} {count}");
+        assert!(shown.contains(&line), "{line}: {shown:?}");
+    }
+}
+
+#[test]
 fn custom_metrics_count_events_and_fields() {
     let aggregator = aggregator(json!({ "tools": false, "own": [
         { "counter": "events_total", "labels": ["level", "user.id"] },

@@ -501,6 +501,7 @@ fn value_len(text: &[u8], value: Value<'_>) -> Option<usize> {
         Value::Text(spelling) | Value::Json(spelling) => spelling,
         Value::Bool(true) => b"true",
         Value::Bool(false) => b"false",
+        Value::Missing => b"null",
         _ => return number_len(text, value),
     };
     text.starts_with(spelling).then_some(spelling.len())
