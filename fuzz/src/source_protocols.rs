@@ -7,9 +7,14 @@ use mcpp::pipeline::sources::{beats, journald, syslog};
 /// Events are valid JSON, and do not depend on where reads end.
 pub fn check(input: &[u8]) {
     let &[length, ref bytes @ ..] = input else { return };
-    for read in [syslog::testing::read, beats::testing::read, journald::testing::read] {
+    for read in [beats::testing::read, journald::testing::read] {
         assert_eq!(read(bytes, usize::MAX), read(bytes, usize::from(length) + 1));
     }
+
+    // A zero byte joins the lines that arrive with it.
+    let [whole, split] =
+        [usize::MAX, usize::from(length) + 1].map(|length| syslog::testing::read(bytes, length));
+    assert!(whole == split || bytes.contains(&0) && bytes.contains(&b'\n'), "{whole:?}\n{split:?}");
 }
 
 /// Each protocol's messages, with each byte replaced in turn.

@@ -1,7 +1,6 @@
 //! The `beats` source, with the client of Elastic's go-lumber.
 
 use std::io::{Read as _, Write as _};
-use std::time::Duration;
 
 use serde_json::json;
 
@@ -51,28 +50,38 @@ fn a_client_gets_only_keepalives_until_every_sink_has_its_events() {
         json!({ "http": { "url": slow.url() }, "spool": false, "delivery": { "retry_most": "100ms" } });
     let _process = run.start();
 
-    let connect = || std::net::TcpStream::connect(&address).unwrap();
-    let mut stalled = [(); 5].map(|()| connect());
-    for other in &mut stalled {
-        other.write_all(&[&b"2C\0\x01\0\0"[..], &[0; 50_000]].concat()).unwrap();
-        other.set_read_timeout(Some(Duration::from_millis(10))).unwrap();
-    }
-    // Four large batches are read at a time.
-    wait_until("a keepalive for the fifth", || {
-        stalled.iter_mut().any(|other| other.read(&mut [0; 6]).is_ok())
-    });
-
-    let mut client = connect();
+    let mut client = std::net::TcpStream::connect(&address).unwrap();
     client.write_all(b"2W\0\0\0\x012J\0\0\0\x01\0\0\0\x0f{\"message\":\"x\"}").unwrap();
+    client.write_all(&window(["y", "z"].map(str::to_owned).into_iter(), true)).unwrap();
     let mut next_answer = || {
         let mut frame = [0; 6];
         client.read_exact(&mut frame).map(|()| frame).unwrap()
     };
-    run.find("x", "id");
+    // The second batch is read before the first has its ack.
+    run.find("z", "id");
     assert_eq!([next_answer(), next_answer()], [*b"2A\0\0\0\0"; 2]);
 
     std::fs::write(run.dir.path().join("repaired"), "").unwrap();
-    wait_until("the ack", || next_answer() == *b"2A\0\0\0\x01");
+    let acks = std::iter::repeat_with(next_answer).map(|frame| frame[5]).filter(|count| *count > 0);
+    assert_eq!(Vec::from_iter(acks.take(2)), [1, 2]);
+}
+
+#[test]
+fn stalled_senders_keep_no_other_waiting() {
+    let (run, address) = without_stages(json!({ "timeout": "1h" }));
+    let _process = run.start();
+    let batch = window((0..1600).map(|number| format!("order {number}")), false);
+
+    // The larger ones use up the shared bytes and all permits.
+    for (count, size) in [(50, 50_000), (6, 17 << 20)] {
+        let stalled = Vec::from_iter((0..count).map(|_| {
+            let mut other = std::net::TcpStream::connect(&address).unwrap();
+            other.write_all(&[&b"2C\x01\xf0\0\0"[..], &vec![0; size]].concat()).unwrap();
+            other
+        }));
+        exchange(&address, &batch, 1600);
+        drop(stalled);
+    }
 }
 
 /// A window of Filebeat with these lines.

@@ -192,6 +192,13 @@ fn followed_export_is_shown_before_it_ends() {
 }
 
 #[test]
+fn a_bundle_with_an_endless_name_is_refused() {
+    let mut bundle = tar::Builder::new(Vec::new());
+    bundle.append_data(&mut tar::Header::new_gnu(), "n".repeat(2 << 20), &[][..]).unwrap();
+    analyze(bundle.into_inner().unwrap(), &[]).assert_code(1).assert_stderr_contains("header exceeds 1 MiB");
+}
+
+#[test]
 fn bundle_is_read_to_its_end_and_writes_nothing_outside_its_temporary_directory() {
     let (dir, mut bundle) = (test_dir(), tar::Builder::new(Vec::new()));
     for line in ["INFO one\n", "INFO two\n"] {
@@ -203,7 +210,10 @@ fn bundle_is_read_to_its_end_and_writes_nothing_outside_its_temporary_directory(
     }
     let bytes = bundle.into_inner().unwrap();
     analyze(&bytes[..1024], &[]).assert_code(1).assert_stderr_contains("it is cut");
-    assert_eq!(analyze(bytes.repeat(2), &[]).assert_code(0).json_document()["records"], 4);
+    assert_eq!(
+        analyze([bytes.clone(), vec![0; 2 << 20]].concat().repeat(2), &[]).assert_code(0).json_document()["records"],
+        4
+    );
     let path = write_file(dir.path(), "b.tar", bytes);
     let run = mcpp(["logs", "--format=json", "--file", &path]).env("TMPDIR", dir.path().to_str().unwrap());
     let mut shown = run.output().assert_code(0).messages();

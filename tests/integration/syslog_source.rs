@@ -63,14 +63,15 @@ fn logger_and_rsyslog_are_read_in_every_framing_and_format() {
         ("--tcp --octet-count", r#""tcp" TCP_Framing="octet-counted""#),
     ] {
         for (format, template) in
-            [("--rfc3164", "TraditionalForwardFormat"), ("--rfc5424", "SyslogProtocol23Format")]
+            [("--rfc3164", ""), ("--rfc5424", r#"template="RSYSLOG_SyslogProtocol23Format""#)]
         {
             log(&format!("--server 127.0.0.1 --port {port} {flags} {format}"));
             config += &format!(
-                "\nlocal3.* action(type=\"omfwd\" target=\"127.0.0.1\" port=\"{port}\" template=\"RSYSLOG_{template}\" protocol={settings})"
+                "\nlocal3.* action(type=\"omfwd\" target=\"127.0.0.1\" port=\"{port}\" {template} protocol={settings})"
             );
         }
     }
+    config += &format!("\nlocal4.* @@127.0.0.1:{port}");
     write_file(run.dir.path(), "rsyslog.conf", config);
     let script =
         r#"echo starting; exec "$0"/sbin/rsyslogd -n -C -i NONE -f rsyslog.conf -M "$0"/lib/*/rsyslog"#;
@@ -85,6 +86,14 @@ fn logger_and_rsyslog_are_read_in_every_framing_and_format() {
             ["message", "deployment", "level", "process.pid", "syslog.facility"].map(|key| &event[key]);
         assert_eq!(json!(found), json!(["no disk", "shop", "ERROR", 7, 19]), "{event}");
     }
+
+    // What Docker's driver gives rsyslog for a service of Compose.
+    let line = "\x1b[33mWARN\x1b[0m tray is low\tagain";
+    let tag = "shop-mcp-server-one-1/0123456789ab";
+    let flags = ["--socket", "log", "--id=812", "-p", "local4.info", "-t", tag, line];
+    succeed(Command::new("logger").args(flags).current_dir(run.dir.path()));
+    let expected = json!(["shop-mcp-server-one-1", "WARN", "tray is low\tagain"]);
+    assert_eq!(run.find("tray", "deployment level message"), expected);
 }
 
 #[test]

@@ -7,6 +7,7 @@ use std::sync::{Arc, LazyLock};
 use super::escape::escape_into;
 use super::observed::ObservedElsewhere;
 use super::pod_calls::PodMember;
+use crate::base::lexer::short_text::lossy_str;
 
 /// Extracts the template from a container name of the form `mcp-TEMPLATE-MMDD-HHMMSS-HASH`.
 pub fn template_of(name: &str) -> Option<&str> {
@@ -46,6 +47,17 @@ pub struct Origin {
     /// See [`ServerId::host`](super::ServerId::host). The sender sets it on a partition's origin.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host: Option<String>,
+}
+
+/// Limit on a name that an input chooses, because tables keep a copy of each.
+pub const MAX_NAME_BYTES: usize = 1024;
+
+/// An input's name for something, within [`MAX_NAME_BYTES`].
+pub fn to_name(text: impl AsRef<[u8]>) -> String {
+    let text = text.as_ref();
+    // The last character may have three more bytes.
+    let name = lossy_str(&text[..text.len().min(MAX_NAME_BYTES + 3)]);
+    name[..name.floor_char_boundary(MAX_NAME_BYTES)].to_owned()
 }
 
 impl Origin {

@@ -47,6 +47,16 @@ impl OutputSchema {
         OutputSchema { text, compiled: OnceLock::new() }
     }
 
+    /// About how many patterns the next check would compile. Each may take far more memory than its text.
+    pub fn uncompiled_patterns(&self) -> usize {
+        if self.compiled.get().is_some() { 0 } else { self.text.matches("\"pattern").count() }
+    }
+
+    /// Frees the compiled form, until the next check.
+    pub fn forget_compiled(&mut self) {
+        self.compiled.take();
+    }
+
     pub(super) fn check(&self, content: Option<&Value>) -> Verdict {
         if self.text.is_empty() {
             return Verdict::Accepted;

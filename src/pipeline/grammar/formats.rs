@@ -40,7 +40,7 @@ pub use crate::base::lexer::timestamp::{
 pub use java::is_jul_first;
 pub use level_first::is_headerless_tool_line;
 pub use registry::{NAMES, parse_as};
-pub use syslog::parse_syslog_header;
+pub use syslog::{CUT_TAG_LEN, parse_syslog_header};
 pub use time_first::leading_time_and_level;
 
 use scanner::LineScanner;

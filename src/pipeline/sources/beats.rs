@@ -1,7 +1,7 @@
 //! `beats`: a server for the protocol of Filebeat's output `logstash`.
 //!
 //! * Events are acknowledged once every branch has delivered, spooled or dead-lettered them.
-//! * Until then the client gets keepalives, so that it waits instead of sending them again.
+//! * Until then the client gets keepalives, so that it waits instead of sending them again. Its next windows are read meanwhile.
 //! * A Beat limits a window by its number of events, and repeats a refused one for ever. So no size is refused: a large window is
 //!   delivered in parts, each with a partial ack.
 //! * A Beat has 30 seconds to write a window, and otherwise repeats all of it. The parts that are known to be delivered are then
@@ -23,8 +23,7 @@ use crate::base::telemetry::receive_counters::RECEIVE;
 use crate::pipeline::checkpoint::AckNotifier;
 use crate::pipeline::sources::shared::path_patterns::{longest, validate_line_limit};
 use crate::pipeline::sources::shared::receiver::{
-    Connection, KEEPALIVE_INTERVAL, Listener, Refusal, SMALL_MESSAGE, ServerTlsSettings, StreamProtocol,
-    StreamServer,
+    Connection, KEEPALIVE_INTERVAL, Listener, Refusal, ServerTlsSettings, StreamProtocol, StreamServer,
 };
 use crate::pipeline::sources::shared::{Source, SourceKind};
 
@@ -56,8 +55,8 @@ pub const KIND: SourceKind = SourceKind {
 /// pod's workload, the container, the service, the file or the Beat, whichever the event names first. An event without a message, or
 /// one that the Beat has decoded and that has a level, becomes a line of JSON.
 ///
-/// The Beat gets its ack when the events are delivered or spooled, so it loses nothing if mcpp is killed. Each batch waits for the
-/// sinks' `delivery.linger`, and lines are joined only within a batch. A batch of a file's lines that is sent again unchanged
+/// The Beat gets its ack when the events are delivered or spooled, so it loses nothing if mcpp is killed. It may send up to 16
+/// batches ahead (`pipelining`). Each waits for the sinks' `delivery.linger`, and lines are joined only within a batch. A batch of a file's lines that is sent again unchanged
 /// has the same ids. A restarted Beat may divide them differently, and they then get new ones.
 ///
 /// A batch may have any size: one above `max_body` is delivered and acknowledged in parts, and lines are then joined only within a
@@ -111,7 +110,7 @@ struct Beats {
 }
 
 impl Beats {
-    /// Receives a window, and acknowledges it once it is delivered. Returns `false` if the client has left.
+    /// Receives a window, which is acknowledged once it is delivered. Returns `false` if the client has left.
     async fn receive_window(&self, connection: &mut Connection<'_>) -> Result<bool, Refusal> {
         let max_body = connection.server.max_body;
         let mut framer = Framer::new(max_body);
@@ -120,7 +119,11 @@ impl Beats {
 
         let last_piece = loop {
             let Some(piece) = connection.next_message(&mut framer, max_body).await? else {
-                return if framer.is_at_end() { Ok(false) } else { Err(Refusal::unfinished()) };
+                if framer.is_at_end() {
+                    return Ok(false);
+                }
+                connection.settle_acks(0).await?;
+                return Err(Refusal::unfinished());
             };
             self.decode(connection, &mut window, piece.as_bytes()).await?;
             if framer.is_at_end() {
@@ -134,12 +137,15 @@ impl Beats {
         let answer = ack(part.last);
         let delivered = send(connection, part).await?;
         connection.release(last_piece).await?;
-        await_delivery(connection, delivered).await?;
-        connection.write(&answer).await?;
+        connection.queue_ack(answer, delivered).await?;
+        // The next window's keepalive would take a partial ack back.
+        if connection.keepalive != ack(0) {
+            connection.settle_acks(0).await?;
+        }
         Ok(true)
     }
 
-    /// Decodes a piece of a window, and delivers the parts that become full. Only a large window waits for other clients.
+    /// Decodes a piece of a window, and delivers the parts that become full.
     async fn decode(
         &self,
         connection: &mut Connection<'_>,
@@ -147,13 +153,12 @@ impl Beats {
         mut piece: &[u8],
     ) -> Result<(), Refusal> {
         let mut answered_at = Instant::now();
+        let received = piece.len();
         while window.step(&mut piece)? {
             if let Some(part) = window.take_full_part() {
                 self.deliver_full_part(connection, part).await?;
             }
-            if window.held_bytes() > SMALL_MESSAGE {
-                connection.acquire_permit().await?;
-            }
+            connection.reserve(received + window.held_bytes()).await?;
             if answered_at.elapsed() >= KEEPALIVE_INTERVAL {
                 connection.write_keepalive().await?;
                 answered_at = Instant::now();
@@ -173,9 +178,12 @@ impl Beats {
             part.is_unique.then(|| xxh3_128_with_seed(&part.lines.bytes, xxh3_64(&connection.to_client())));
         let delivered_parts = || self.delivered_parts.lock().unwrap_or_else(PoisonError::into_inner);
 
+        connection.settle_acks(0).await?;
         if !hash.is_some_and(|hash| delivered_parts().contains(&hash)) {
             let delivered = send(connection, part).await?;
-            await_delivery(connection, delivered).await?;
+            // Its ack follows below: the part must be remembered even if the client has given up.
+            connection.queue_ack(Vec::new(), delivered).await?;
+            connection.settle_acks(0).await?;
 
             let mut parts = delivered_parts();
             parts.extend(hash);
@@ -199,7 +207,7 @@ impl StreamProtocol for Beats {
         Box::pin(async move {
             connection.expects_acks = true;
             while self.receive_window(connection).await? {}
-            Ok(())
+            connection.settle_acks(0).await
         })
     }
 }
@@ -211,32 +219,8 @@ async fn send(connection: &mut Connection<'_>, part: WindowPart) -> Result<onesh
     let key = part.is_unique.then_some(&client[..]);
 
     let (notifier, delivered) = AckNotifier::new();
-    keep_alive(connection, server.intake.send_relayed(&client, key, part.lines, Some(notifier))).await??;
+    connection.keep_alive(server.intake.send_relayed(&client, key, part.lines, Some(notifier))).await??;
     Ok(delivered)
-}
-
-async fn await_delivery(
-    connection: &mut Connection<'_>,
-    delivered: oneshot::Receiver<bool>,
-) -> Result<(), Refusal> {
-    if keep_alive(connection, delivered).await? == Ok(true) { Ok(()) } else { Err(unconfirmed()) }
-}
-
-/// Sends keepalives until `work` is done, or the source stops.
-async fn keep_alive<T>(connection: &mut Connection<'_>, work: impl Future<Output = T>) -> Result<T, Refusal> {
-    let mut work = std::pin::pin!(work);
-    loop {
-        let is_last_wait = *connection.server.shutdown.borrow();
-        match tokio::time::timeout(KEEPALIVE_INTERVAL, &mut work).await {
-            Ok(result) => return Ok(result),
-            Err(_) if is_last_wait => return Err(unconfirmed()),
-            Err(_) => connection.write_keepalive().await?,
-        }
-    }
-}
-
-fn unconfirmed() -> Refusal {
-    Refusal::unavailable("its batch was not delivered, so it has to send it again")
 }
 
 #[cfg(test)]

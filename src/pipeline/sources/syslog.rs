@@ -16,6 +16,7 @@ use crate::pipeline::sources::shared::path_patterns::{longest, validate_line_lim
 use crate::pipeline::sources::shared::receiver::{Listener, ServerTlsSettings, StreamServer};
 use crate::pipeline::sources::shared::{RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender};
 
+mod control_escapes;
 mod datagrams;
 mod framing;
 mod message;
@@ -49,7 +50,12 @@ pub const KIND: SourceKind = SourceKind {
 /// A tag that ends in a container's id is Docker's: `ID`, `NAME/ID` or `IMAGE/NAME/ID`. It gives the container, and the severity
 /// then only gives the stream. Docker splits a line at 16 KiB without a mark, so its parts stay apart.
 ///
-/// On TCP, a message starts with its length, or ends with a line break or a zero byte. A line without a header belongs to the
+/// rsyslog forwards only the first 32 bytes of a tag, so a longer name arrives cut, and a container's id may be incomplete. Its
+/// `template="RSYSLOG_SyslogProtocol23Format"` avoids that. mcpp restores the tabs, line breaks and colours that rsyslog writes as `#011`,
+/// `#012` and `#033`, in a message that has a colour code, an indented line or columns.
+///
+/// On TCP, a message starts with its length, or ends with a line break or a zero byte. One that ends with a zero byte, as those of
+/// Python's `SysLogHandler` do, may have several lines. A line without a header belongs to the
 /// sender of the message before it. A message without a time, or with one in the future, has the time of its arrival. At most
 /// 4,096 clients are served at once, or half the limit on open files; further ones wait.
 ///

@@ -17,6 +17,9 @@ use crate::mcp::relay::scanner::{Message, ToolsPage};
 const MAX_LISTED_TOOLS: usize = 200_000;
 const MAX_SCHEMA_BYTES: usize = 4 << 20;
 
+/// Beyond this, all schemas are compiled again when they are needed.
+const MAX_COMPILED_PATTERNS: usize = 1024;
+
 /// The output schemas. A server may offer each client other ones.
 #[derive(Debug, Default)]
 pub(super) struct ListedSchemas {
@@ -24,6 +27,7 @@ pub(super) struct ListedSchemas {
     by_tool: HashMap<u64, u64>,
     by_hash: HashMap<u64, OutputSchema>,
     bytes: usize,
+    compiled_patterns: usize,
 }
 
 impl ListedSchemas {
@@ -42,8 +46,15 @@ impl ListedSchemas {
         }
     }
 
-    fn of(&self, call: &Call) -> Option<&OutputSchema> {
-        self.by_hash.get(self.by_tool.get(&self.key(call, &call.tool))?)
+    fn of(&mut self, call: &Call) -> Option<&OutputSchema> {
+        if self.compiled_patterns > MAX_COMPILED_PATTERNS {
+            self.by_hash.values_mut().for_each(OutputSchema::forget_compiled);
+            self.compiled_patterns = 0;
+        }
+
+        let schema = self.by_hash.get(self.by_tool.get(&self.key(call, &call.tool))?)?;
+        self.compiled_patterns += schema.uncompiled_patterns();
+        Some(schema)
     }
 
     fn key(&self, request: &Call, tool: &str) -> u64 {

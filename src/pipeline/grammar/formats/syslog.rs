@@ -16,6 +16,9 @@ use crate::base::lexer::timestamp;
 /// In a line that may have any format, these bytes show that a word is no tag.
 const NOT_IN_TAG: &[u8] = b":=";
 
+/// rsyslog's default format for forwarding cuts a tag to this length, with its pid and its colon.
+pub const CUT_TAG_LEN: usize = 32;
+
 /// `<165>…`: both RFCs.
 pub(super) fn priority(f: &mut LineScanner) -> bool {
     if !prioritised_header(f) {
@@ -63,7 +66,11 @@ fn rfc3164(f: &mut LineScanner, mut at: usize) -> usize {
 
     // Docker's tag may have an image's name, with its colon. A quote shows the first key of JSON.
     let has_time = f.out.time.is_some();
-    let end = host_and_tag(f, start, has_time, b"=\"'{");
+    let not_in_tag = b"=\"'{";
+    let mut end = host_and_tag(f, start, has_time, not_in_tag);
+    if end.is_none() && has_time {
+        end = host_and_cut_tag(f, start, not_in_tag);
+    }
     // Routers write a sequence number in place of a tag.
     if let Some(end) = end
         && !f.line[f.out.logger.clone()].iter().all(u8::is_ascii_digit)
@@ -138,6 +145,29 @@ fn host_and_tag(f: &mut LineScanner, start: usize, may_have_host: bool, not_in_t
         return Some(end);
     }
     None
+}
+
+/// Like [`host_and_tag`], for a tag that rsyslog has forwarded without a colon: it has cut the tag, or made `NAME[PID]` of RFC 5424's.
+fn host_and_cut_tag(f: &mut LineScanner, start: usize, not_in_tag: &[u8]) -> Option<usize> {
+    let host = start..f.word_end(start);
+    let at = f.skip(host.end);
+    let end = f.word_end(at);
+    let word = &f.line[at..end];
+    let name = word.iter().position(|c| *c == b'[').unwrap_or(word.len());
+    let has_pid = matches!(&word[name..], [b'[', digits @ .., b']'] if !digits.is_empty() && digits.iter().all(u8::is_ascii_digit));
+    // An MD5 or a UUID without hyphens has that length too.
+    let is_cut = word.len() == CUT_TAG_LEN && !word.iter().all(u8::is_ascii_hexdigit);
+    let is_name = name > 0 && word.iter().all(|c| c.is_ascii_graphic() && !not_in_tag.contains(c));
+    if !is_name || !is_cut && !has_pid {
+        return None;
+    }
+
+    if has_pid {
+        f.add_number("process.pid", at + name + 1..end - 1);
+    }
+    f.set_logger(at..at + name);
+    f.add_text("syslog.host", host);
+    Some(end)
 }
 
 /// Parses the tag `app[12]:`. The pid is optional, the colon is required.

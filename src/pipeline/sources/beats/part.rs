@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use crate::base::event::envelope::SENDER_LABEL;
+use crate::base::event::partition::to_name;
 use crate::base::event::{NO_TIME, Origin, OutputStream};
 use crate::base::lexer::short_text::lossy_str;
 use crate::base::lexer::timestamp::parse_rfc3339;
@@ -14,7 +15,7 @@ use crate::pipeline::sources::shared::envelope::layout::Part;
 use crate::pipeline::sources::shared::envelope::parts::Parts;
 use crate::pipeline::sources::shared::envelope::unwrapper::{OriginNames, Unwrapped, Unwrapper};
 use crate::pipeline::sources::shared::receiver::relayed_lines::{
-    Line, LineOrigin, Lines, MAX_ENVELOPE_BYTES, to_name,
+    Line, LineOrigin, Lines, MAX_ENVELOPE_BYTES,
 };
 
 /// The events of a window that get one ack. Their ids hash all of its lines.

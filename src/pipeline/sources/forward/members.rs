@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use super::msgpack::{Reader, Token};
+use crate::base::event::partition::MAX_NAME_BYTES;
 use crate::base::event::{Nanos, Origin, OutputStream, json};
 use crate::base::lexer::timestamp::parse_rfc3339;
 use crate::pipeline::sources::container_files::pod_origin;
@@ -10,7 +11,7 @@ use crate::pipeline::sources::shared::envelope::catalog::CATALOG;
 use crate::pipeline::sources::shared::envelope::fields::Value;
 use crate::pipeline::sources::shared::envelope::layout::{EnvelopeLayout, Part};
 use crate::pipeline::sources::shared::envelope::parts::{Parts, to_stream};
-use crate::pipeline::sources::shared::receiver::relayed_lines::{MAX_ENVELOPE_BYTES, MAX_NAME_BYTES};
+use crate::pipeline::sources::shared::receiver::relayed_lines::MAX_ENVELOPE_BYTES;
 
 /// Maximum number of members in a record that is taken apart.
 const MAX_MEMBERS: u32 = 128;
@@ -110,7 +111,8 @@ impl<'a> Record<'a> {
     fn to_envelope(&self, text: &[u8], is_used: impl Fn(&[u8]) -> bool) -> Option<String> {
         // `Merge_Log` copies the members of a JSON line, which `parse` finds anyway.
         let mut merged = Vec::new();
-        let is_json = json::members(text, |member| merged.push(member)).is_some();
+        let is_json = text.len() <= 2 * MAX_ENVELOPE_BYTES
+            && json::members(text, |member| merged.push(member)).is_some();
         let mut envelope = Vec::with_capacity(512);
         for (name, mut value) in self.0.iter().copied() {
             if is_used(name) {
@@ -140,8 +142,13 @@ fn to_text(bytes: &[u8]) -> Cow<'_, str> {
     str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes), Cow::Borrowed)
 }
 
+/// Longer values are compared only as text, because their trees would take much memory.
+const MAX_COMPARED_BYTES: usize = 64 << 10;
+
 /// Whether two values differ at most in their spaces, escapes and notation of numbers.
 fn is_same_json(a: &[u8], b: &[u8]) -> bool {
     let parse = serde_json::from_slice::<serde_json::Value>;
-    a == b || matches!((parse(a), parse(b)), (Ok(a), Ok(b)) if a == b)
+    a == b
+        || a.len().max(b.len()) <= MAX_COMPARED_BYTES
+            && matches!((parse(a), parse(b)), (Ok(a), Ok(b)) if a == b)
 }

@@ -11,9 +11,10 @@
 use super::members::{Record, RelayedLine, TextMember};
 use super::msgpack::{Reader, Token};
 use crate::base::event::envelope::text_members;
+use crate::base::event::partition::MAX_NAME_BYTES;
 use crate::base::event::{NO_TIME, Nanos, Origin, OutputStream, SECOND};
 use crate::pipeline::sources::container_files::container_origin;
-use crate::pipeline::sources::shared::receiver::relayed_lines::{Line, LineOrigin, Lines, MAX_NAME_BYTES};
+use crate::pipeline::sources::shared::receiver::relayed_lines::{Line, LineOrigin, Lines};
 use crate::pipeline::sources::shared::receiver::{ContentEncoding, Refusal, buffer_limit};
 
 /// The label with the tag.
@@ -152,6 +153,11 @@ impl Converter {
         }
     }
 
+    /// The text of the lines whose last part is still to come.
+    pub fn held_bytes(&self) -> usize {
+        self.split_lines.iter().map(|line| line.text.len()).sum()
+    }
+
     fn end_split_line(&mut self, at: usize, out: &mut Lines) {
         let SplitLine { origin, text, stream, time, .. } = self.split_lines.remove(at);
         self.add_text(&origin, &text, stream, time, out);
@@ -249,8 +255,7 @@ impl Converter {
     /// Appends a part to the split line that has the id of `new`, or else begins that one.
     fn add_part(&mut self, new: SplitLine, text: &[u8], is_last: bool, out: &mut Lines) {
         let at = self.split_lines.iter().position(|line| line.id == new.id).unwrap_or_else(|| {
-            let held: usize = self.split_lines.iter().map(|line| line.text.len()).sum();
-            if self.split_lines.len() == MAX_SPLIT_LINES || held > 2 * self.max_line_bytes {
+            if self.split_lines.len() == MAX_SPLIT_LINES || self.held_bytes() > 2 * self.max_line_bytes {
                 self.end_split_line(0, out);
             }
             self.split_lines.push(new);

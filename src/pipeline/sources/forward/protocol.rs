@@ -54,7 +54,12 @@ async fn receive_messages(connection: &mut Connection<'_>, converter: &mut Conve
         connection.next_message(&mut Framer::default(), connection.server.max_body).await?
     {
         let sent = handle(connection, converter, message.as_bytes()).await?;
-        connection.release(message).await?;
+        if converter.held_bytes() > SMALL_MESSAGE {
+            connection.take_buffer(message);
+            connection.reserve(converter.held_bytes()).await?;
+        } else {
+            connection.release(message).await?;
+        }
 
         if let Some(PendingAck { answer, delivered, deadline }) = sent {
             if timeout_at(deadline, delivered).await != Ok(Ok(true)) {

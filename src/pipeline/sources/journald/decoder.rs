@@ -12,6 +12,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 use super::cursor;
 use super::entries::{self, Entry};
 use crate::base::event::envelope::SENDER_LABEL;
+use crate::base::event::partition::to_name;
 use crate::base::event::{
     Batch, EventKey, FlushReason, Level, Nanos, Origin, OutputStream, Row, RowFlags, SharedOrigin, Span,
     StageState,
@@ -20,7 +21,6 @@ use crate::base::self_container;
 use crate::pipeline::sources::container_files::container_origin;
 use crate::pipeline::sources::shared::Decoder;
 use crate::pipeline::sources::shared::decode::partial_lines::{PartialLines, SourceRecord};
-use crate::pipeline::sources::shared::receiver::relayed_lines::to_name;
 
 /// The starts of the names that number or time an entry. They differ between the lines of one record, and are not kept.
 const BOOKKEEPING: [&str; 7] = [

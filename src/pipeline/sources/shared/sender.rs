@@ -55,6 +55,17 @@ const MIN_BATCH_COST: usize = MAX_BATCH_BYTES / 16;
 /// Maximum batch size in bytes, unless a single record is longer.
 pub const MAX_BATCH_BYTES: usize = 768 * 1024;
 
+/// Each line takes a row, so a batch has no more than these, even if its log's lines have suddenly become much shorter.
+const MAX_BATCH_LINES: usize = 64 * 1024;
+
+/// The length of the whole lines at the start of a read that fit one batch; `None` if it has no line end.
+pub fn batch_lines_len(text: &[u8]) -> Option<usize> {
+    let mut ends = memchr::memchr_iter(b'\n', text);
+    let has_too_many = text.len() > MAX_BATCH_LINES && ends.clone().count() > MAX_BATCH_LINES;
+    let last = if has_too_many { ends.nth(MAX_BATCH_LINES - 1) } else { ends.next_back() };
+    last.map(|at| at + 1)
+}
+
 /// Smallest batch, in bytes, however many partitions share the budget.
 pub const MIN_BATCH_BYTES: usize = 4 * 1024;
 

@@ -3,16 +3,18 @@
 use std::io::Write as _;
 use std::net::IpAddr;
 
+use super::control_escapes::restore_controls;
 use crate::base::event::envelope::SENDER_LABEL;
+use crate::base::event::partition::to_name;
 use crate::base::event::time_resolution::{DefaultZone, ZoneState, resolve};
 use crate::base::event::{Level, NO_TIME, Nanos, Origin, OutputStream, SECOND, Value, template_of};
 use crate::base::lexer::encoding::without_mark;
 use crate::base::telemetry::receive_counters::RECEIVE;
 use crate::base::text::ndjson;
-use crate::pipeline::grammar::formats::{FieldValue, LineTime, ParsedLine, parse_syslog_header};
+use crate::pipeline::grammar::formats::{CUT_TAG_LEN, FieldValue, LineTime, ParsedLine, parse_syslog_header};
 use crate::pipeline::sources::container_files::container_origin;
 use crate::pipeline::sources::shared::receiver::relayed_lines::{
-    Line, LineOrigin, Lines, MAX_ENVELOPE_BYTES, to_name,
+    Line, LineOrigin, Lines, MAX_ENVELOPE_BYTES,
 };
 
 /// The settings that a conversion needs.
@@ -21,6 +23,9 @@ pub(super) struct MessageOptions {
     pub zone: Option<DefaultZone>,
     pub max_len: usize,
 }
+
+/// The fields of a larger header are not copied to the lines without one.
+const MAX_INHERITED_BYTES: usize = 4 << 10;
 
 /// Converts the messages of one sender.
 pub(super) struct Converter {
@@ -58,13 +63,13 @@ impl Converter {
         if header.is_none() {
             self.header.clear();
         }
-        if header.is_some() || self.origin.envelope.is_empty() {
+        if header.is_some() || !(1..=MAX_INHERITED_BYTES).contains(&self.origin.envelope.len()) {
             self.describe(message, priority);
             self.delay = self.header.time.map_or(0, |time| delay_of(time, self.options.zone, now));
         }
 
         let text = &message[start.unwrap_or(0)..];
-        let text = without_mark(text);
+        let text = &*restore_controls(without_mark(text));
         let line = Line { text, is_json: false, is_truncated, stream: self.stream, time: now - self.delay };
         let has_structured_data = message[..start.unwrap_or(0)].trim_ascii_end().ends_with(b"]");
         if text.trim_ascii().is_empty() && self.stream == OutputStream::None && has_structured_data {
@@ -78,7 +83,10 @@ impl Converter {
     /// Sets the origin and the stream from the header.
     fn describe(&mut self, message: &[u8], priority: Option<u8>) {
         let tag = to_name(&message[self.header.logger.clone()]);
-        let container = container_of(&tag);
+        let is_of_rfc_5424 = message.windows(3).take(5).any(|signs| signs == b">1 ");
+        let is_cut =
+            tag.len() == CUT_TAG_LEN && message.get(self.header.logger.end) == Some(&b' ') && !is_of_rfc_5424;
+        let container = container_of(&tag, is_cut);
         let severity = priority.map(|priority| priority % 8);
         self.stream =
             if container.is_some() { OutputStream::of_severity(severity) } else { OutputStream::None };
@@ -152,13 +160,17 @@ fn unescape_parameter(mut rest: &[u8]) -> Vec<u8> {
 }
 
 /// The container in a tag of Docker's driver.
-fn container_of(tag: &str) -> Option<Origin> {
+fn container_of(tag: &str, is_cut: bool) -> Option<Origin> {
     let mut parts = tag.rsplitn(3, '/');
-    let id = parts
-        .next()
-        .filter(|id| matches!(id.len(), 12 | 64) && id.bytes().all(|byte| byte.is_ascii_hexdigit()))?;
+    let id = parts.next().filter(|id| id.bytes().all(|byte| byte.is_ascii_hexdigit()))?;
+    if !is_cut && !matches!(id.len(), 12 | 64) {
+        return None;
+    }
+
     let name = parts.next().filter(|name| *name != "docker");
-    Some(container_origin(id, name, parts.next(), Vec::new()))
+    let mut origin = container_origin(id, name, parts.next(), Vec::new());
+    origin.container.take_if(|id| id.is_empty());
+    Some(origin)
 }
 
 /// How long before its arrival a message was written.

@@ -48,6 +48,45 @@ fn the_header_becomes_origin_time_and_fields() {
 }
 
 #[test]
+fn a_tag_that_rsyslog_has_cut_names_its_server() {
+    for length in 1..=31 {
+        let name = "n".repeat(length);
+        let tag = format!("{name}/0123456789ab[812]:");
+        let message = format!("<27>Jan 27 16:47:00 node {} no disk\n", &tag[..tag.len().min(32)]);
+        let event = &read(message.as_bytes(), 99)[0];
+        let found = ["deployment", "message", "stream", "syslog.host"].map(|key| &event[key]);
+        assert_eq!(json!(found), json!([name, "no disk", "stderr", "node"]), "{message}");
+        assert!(event["process.pid"].is_null() || event["process.pid"] == 812, "{event}");
+    }
+}
+
+#[test]
+fn only_a_cut_tag_or_one_with_a_pid_may_lack_its_colon() {
+    let token = "9f86d081884c7d659a2feaa0c55ad015";
+    for (message, expected) in [
+        ("Jan 27 16:47:00 node shop[77] no disk".to_owned(), json!(["shop", "no disk", null])),
+        (format!("Jan 27 16:47:00 node {token} ends"), json!(["node", format!("{token} ends"), null])),
+        (
+            "1 - node payments-service-production/cafe - - - up".to_owned(),
+            json!(["payments-service-production/cafe", "up", null]),
+        ),
+    ] {
+        let event = &read(format!("<27>{message}\n").as_bytes(), 99)[0];
+        assert_eq!(json!([event["deployment"], event["message"], event["container"]]), expected, "{message}");
+    }
+}
+
+#[test]
+fn a_zero_byte_ends_a_message_of_several_lines() {
+    let messages = |stream: &str, step| {
+        Vec::from_iter(read(stream.as_bytes(), step).iter().map(|event| event["message"].clone()))
+    };
+    assert_eq!(messages("<11>shop: a\n b\0<11>shop: c\nd\0", 99), ["a\n b", "c\nd"]);
+    assert_eq!(messages("<11>shop: a\0<11>shop: b\n<11>shop: c\n", 99), ["a", "b", "c"]);
+    assert_eq!(messages("<11>shop: a\0<11>shop: b\nlong line\0", 27), ["a", "b\nlong line"]);
+}
+
+#[test]
 fn a_time_is_completed_by_the_arrival_and_is_never_after_it() {
     for (stated, expected) in [
         ("Jan 27 16:40:00", "2026-01-27T16:40:00"),

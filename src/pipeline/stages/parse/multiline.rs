@@ -1015,7 +1015,12 @@ impl MultilineBatch<'_> {
     /// Evicts the least recently used open records and slots until their total size and count are within the limits.
     fn evict(&mut self) {
         let size_of_record = |slot: &StreamState| {
-            slot.buffered.as_deref().map_or(0, |record| record.len() + record.joined_rows.bytes())
+            slot.buffered
+                .as_deref()
+                .into_iter()
+                .chain(&slot.undecided)
+                .map(OpenRecordState::memory)
+                .sum::<usize>()
         };
         let mut bytes: usize = self.state.slots.iter().map(size_of_record).sum();
         let max_bytes = self.parse.max_record.max(MAX_BUFFERED_BYTES);

@@ -17,6 +17,7 @@ use super::continuation::{ContinuationState, RecordClass};
 use super::json::{ExtraFields, JsonReader, JsonRecord};
 use super::line_prefix;
 use super::settings::ParseFormat;
+use crate::base::event::partition::to_name;
 use crate::base::event::time_resolution::{self, DefaultZone, ZoneState, set_time};
 use crate::base::event::{
     Batch, Cell, Levels, Origin, OutputStream, RecordField, Row, RowFlags, SharedOrigin, Span, Text,
@@ -436,7 +437,7 @@ impl RecordParser {
             let name = |span: Span| {
                 let mut plain = Vec::new();
                 let plain = text.plain(span, &mut plain);
-                (!plain.is_empty()).then(|| String::from_utf8_lossy(plain).into_owned())
+                (!plain.is_empty()).then(|| to_name(plain))
             };
             let [deployment, template, container] = from.map(name);
             let mut origin = Origin { deployment, template, container, ..Origin::default() };

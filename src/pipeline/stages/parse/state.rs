@@ -99,6 +99,12 @@ impl OpenRecordState {
         self.pieces.iter().map(|p| p.len()).sum()
     }
 
+    /// The bytes of its text and of the envelopes that it keeps.
+    pub fn memory(&self) -> usize {
+        let first_envelope = self.origin.as_ref().map_or(0, |origin| origin.envelope.len());
+        self.len() + self.joined_rows.bytes() + first_envelope + self.last_envelope.len()
+    }
+
     /// Unescapes the text.
     pub fn make_plain(&mut self) {
         if !self.escaped {

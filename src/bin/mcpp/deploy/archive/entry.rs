@@ -1,6 +1,5 @@
 //! The entries of tar archives: reading them in bounded memory, checking their paths, and writing them again.
 
-use std::cell::Cell;
 use std::collections::{BTreeSet, HashSet};
 use std::io::{self, Read, Write};
 use std::os::unix::ffi::OsStrExt as _;
@@ -10,10 +9,7 @@ use ring::digest::{Context, SHA256};
 use tar::{Builder, EntryType, Header};
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
-use super::Counted;
-
-/// Size limit for an entry's headers, which the tar library buffers.
-const MAX_HEADER_BYTES: u64 = 1 << 20;
+use mcpp::base::lexer::tar_members::for_each_member;
 
 /// Length limit for a path, from Linux.
 const MAX_PATH_BYTES: usize = 4096;
@@ -57,23 +53,17 @@ pub(super) fn for_each_entry(
     input: impl Read,
     mut visit: impl FnMut(FileEntry, &mut dyn Read) -> io::Result<bool>,
 ) -> io::Result<()> {
-    let (count, limit) = (Cell::new(0), Cell::new(MAX_HEADER_BYTES));
-    let check =
-        |read| if read > limit.get() { Err(invalid("an entry's header exceeds 1 MiB")) } else { Ok(()) };
-    let input = io::BufReader::with_capacity(super::BUFFER_SIZE, input);
-    let mut archive = tar::Archive::new(Counted { inner: input, count: &count, progress: &check });
-    for entry in archive.entries()? {
-        let mut entry = entry?;
-        limit.set(u64::MAX);
-        check_names(&mut entry)?;
-        if !visit(FileEntry::read(&entry)?, &mut entry)? {
-            return Ok(());
-        }
-        limit.set(count.get() + MAX_HEADER_BYTES);
+    let mut input = io::BufReader::with_capacity(super::BUFFER_SIZE, input);
+    let has_ended = for_each_member(&mut input, |entry| {
+        check_names(entry)?;
+        visit(FileEntry::read(entry)?, entry)
+    })?;
+    if !has_ended {
+        return Ok(());
     }
+
     // The marker is two empty blocks, of which the library reads one. The rest of a gzip stream has its checksum.
-    limit.set(u64::MAX);
-    match io::copy(&mut archive.into_inner(), &mut io::sink())? {
+    match io::copy(&mut input, &mut io::sink())? {
         BLOCK_SIZE.. => Ok(()),
         _ => Err(io::ErrorKind::UnexpectedEof.into()),
     }

@@ -18,6 +18,9 @@ const MAX_SCANNED_MEMBERS: usize = 16;
 /// A record has room for this many members at first. Most need no more.
 const USUAL_MEMBERS: usize = 12;
 
+/// A text with more values is not parsed, because a tree may take fifty times the memory of its text.
+const MAX_VALUES: usize = 250_000;
+
 /// A JSON value.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) enum Value<'a> {
@@ -76,7 +79,7 @@ impl<'a> Value<'a> {
 
     /// Parses the value that a text starts with, and returns it with its end.
     pub fn parse_start(text: &'a str) -> Option<(Value<'a>, usize)> {
-        let mut parser = TreeParser { text, at: 0 };
+        let mut parser = TreeParser { text, at: 0, values_left: MAX_VALUES };
         Some((parser.value(json::MAX_DEPTH)?, parser.at))
     }
 
@@ -355,6 +358,7 @@ fn is_same_name(a: &[u8], b: &[u8]) -> bool {
 struct TreeParser<'a> {
     text: &'a str,
     at: usize,
+    values_left: usize,
 }
 
 impl<'a> TreeParser<'a> {
@@ -404,6 +408,7 @@ impl<'a> TreeParser<'a> {
             if !items.is_empty() && !self.skip(b',') {
                 return None;
             }
+            self.values_left = self.values_left.checked_sub(1)?;
             items.push(item(self)?);
         }
         Some(items)
@@ -430,6 +435,12 @@ impl<'a> TreeParser<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_tree_has_a_limited_number_of_values() {
+        let list = |length| format!("[{}0]", "0,".repeat(length - 1));
+        assert!(Value::parse(&list(MAX_VALUES)).is_some() && Value::parse(&list(MAX_VALUES + 1)).is_none());
+    }
 
     #[test]
     fn a_name_is_a_key_in_any_case_or_a_path() {

@@ -19,6 +19,9 @@ const MAX_WAITING: usize = 2 << 20;
 /// The members of one object that are kept beside the way to the records.
 const MAX_SIBLINGS: usize = 32;
 
+/// Limit on such a member. One that is context is copied into every record.
+const MAX_SIBLING_BYTES: usize = 64 << 10;
+
 const MAX_INDENT: usize = 256;
 
 /// Reads all documents. After a damaged one it resumes at the next line that is not indented.
@@ -152,9 +155,11 @@ impl Walk<'_> {
                 if self.form.layout.is_inferred {
                     self.other_records(&value)?;
                 }
+                let is_small = self.text.len() <= MAX_SIBLING_BYTES;
                 if self.form.context.iter().any(|name| *name == key) {
+                    is_small.then_some(()).ok_or(Stop::Damaged)?;
                     self.context.insert(key, value);
-                } else if rest.len() < MAX_SIBLINGS {
+                } else if is_small && rest.len() < MAX_SIBLINGS {
                     rest.insert(key, value);
                 }
             }

@@ -2,6 +2,7 @@
 //!
 //! A member's name decides only the last part of its path, and links are skipped, so a bundle cannot write elsewhere.
 
+use std::cell::Cell;
 use std::collections::{HashMap, HashSet};
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Write};
@@ -16,6 +17,8 @@ use tempfile::TempDir;
 
 use super::{Export, ExportOptions, HEAD_BYTES, report_damage};
 use crate::base::lexer::encoding::TextEncoding;
+use crate::base::lexer::limited_input::Limited;
+use crate::base::lexer::tar_members::{for_each_member, skip_padding};
 use crate::base::sorting::SharedSort as _;
 use crate::base::telemetry::Progress;
 use crate::base::text::human::blank_controls;
@@ -25,6 +28,7 @@ use crate::pipeline::sources::shared::{Shutdown, dated_names};
 
 /// Limits on all bundles of a run.
 const MAX_MEMBERS: usize = 100_000;
+const MAX_NAME_BYTES: usize = 16 << 20;
 const MAX_UNPACKED_BYTES: u64 = 64 << 30;
 
 /// The bytes that usually show one of mcpp's own exports, which needs no further look.
@@ -65,6 +69,7 @@ impl UnwrappedFiles {
             folders,
             members: 0,
             room: MAX_UNPACKED_BYTES,
+            name_bytes: 0,
             options,
             encoding,
             progress,
@@ -92,6 +97,8 @@ struct Unwrapping<'a> {
     /// The temporary folder for each original one, which keeps rotated files together.
     folders: HashMap<String, PathBuf>,
     members: usize,
+    /// Of all members.
+    name_bytes: usize,
     room: u64,
     options: Option<ExportOptions>,
     encoding: TextEncoding,
@@ -200,7 +207,11 @@ impl Unwrapping<'_> {
             drop(open_as(self.encoding)?.take(HEAD_BYTES as u64).read_to_end(&mut head));
         }
         if is_zip(&head) && depth < MAX_DEPTH {
-            let mut bundle = zip::ZipArchive::new(File::open(path)?)?;
+            let allowance = Cell::new(MAX_NAME_BYTES as u64);
+            let refusal = "its list of files exceeds 16 MiB; unpack the logs that you need";
+            let mut bundle =
+                zip::ZipArchive::new(Limited { input: File::open(path)?, allowance: &allowance, refusal })?;
+            allowance.set(u64::MAX);
             for at in 0..bundle.len() {
                 match bundle.by_index(at) {
                     Ok(member) if member.is_file() => {
@@ -232,21 +243,12 @@ impl Unwrapping<'_> {
                 }
             }
         } else if is_tar(&head) && depth < MAX_DEPTH {
-            let mut bundle = tar::Archive::new(TrailingZeros(open()?, 0));
+            let mut bundle = io::BufReader::new(TrailingZeros(open()?, 0));
             // This reads joined archives, and the checksum at the end of a compressed one.
-            bundle.set_ignore_zeros(true);
-            for member in bundle.entries()? {
-                let member = member?;
-                let (kind, time) = (member.header().entry_type(), member.header().mtime().ok());
-                if kind.is_file() || kind.is_gnu_sparse() {
-                    let own = format!(
-                        "{name}/{}",
-                        String::from_utf8_lossy(&member.path_bytes()).trim_start_matches("./")
-                    );
-                    let time =
-                        time.and_then(|time| SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(time)));
-                    self.add_member(own, member, time, depth)?;
-                }
+            while skip_padding(&mut bundle)? {
+                for_each_member(&mut bundle, |member| {
+                    self.add_tar_member(name, member, depth).map(|()| true)
+                })?;
             }
             if bundle.into_inner().1 < TAR_BLOCK {
                 return Err(io::Error::other("it is cut; copy it again"));
@@ -269,6 +271,23 @@ impl Unwrapping<'_> {
         Ok(true)
     }
 
+    fn add_tar_member(
+        &mut self,
+        bundle: &str,
+        member: &mut tar::Entry<'_, impl Read>,
+        depth: usize,
+    ) -> io::Result<()> {
+        let (kind, time) = (member.header().entry_type(), member.header().mtime().ok());
+        if !kind.is_file() && !kind.is_gnu_sparse() {
+            return Ok(());
+        }
+
+        let name =
+            format!("{bundle}/{}", String::from_utf8_lossy(&member.path_bytes()).trim_start_matches("./"));
+        let time = time.and_then(|time| SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(time)));
+        self.add_member(name, member, time, depth)
+    }
+
     /// `modified` completes the dates that lack a year.
     fn add_member(
         &mut self,
@@ -281,6 +300,14 @@ impl Unwrapping<'_> {
         if name.rsplit('/').next().is_some_and(|last| last.starts_with("._") || last == ".DS_Store") {
             return Ok(());
         }
+        self.name_bytes += name.len();
+        if self.name_bytes > MAX_NAME_BYTES {
+            let limit = MAX_NAME_BYTES >> 20;
+            return Err(io::Error::other(format!(
+                "the names of its files exceed {limit} MiB; unpack the logs that you need"
+            )));
+        }
+
         let name = blank_controls(&name);
         let (path, mut file) = self.create(&name)?;
         let copied = io::copy(&mut Interruptible(member.take(self.room), self.shutdown), &mut file);

@@ -20,7 +20,6 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use memchr::memrchr;
 use serde_json::Value;
 use tokio::runtime::Handle;
 
@@ -48,7 +47,7 @@ use crate::pipeline::sources::shared::decode::{
     Framing, StreamPositions, drop_before, first_after, sniff, with_encoding,
 };
 use crate::pipeline::sources::shared::idle_timer::{self, IdleTimer};
-use crate::pipeline::sources::shared::sender::{BufferPermit, Position};
+use crate::pipeline::sources::shared::sender::{BufferPermit, Position, batch_lines_len};
 use crate::pipeline::sources::shared::{InlineLane, PartitionSender, PartitionStart, RunMode, SourceSender};
 
 mod export_parts;
@@ -635,7 +634,7 @@ impl Tail {
             open.position.size = text_end;
         }
 
-        let lines_len = memrchr(b'\n', text).map(|at| at + 1);
+        let lines_len = batch_lines_len(text);
         let read = ReadFacts {
             available,
             wanted,

@@ -1,19 +1,23 @@
 //! Reads one client's messages, and passes on their lines.
 //!
 //! * Small messages that arrive together go to the lanes together.
-//! * Only a few connections at a time may hold a large or compressed message. The others wait, and their senders with them.
+//! * A message beyond a small size takes its bytes from a shared pool. If that is used up, it needs one of a few permits, and its sender
+//!   waits. A connection that has either and stalls ends as soon as another one waits.
+//! * Acks leave in the order of their messages, also while the connection reads or waits.
 //! * A connection that ends, for whatever reason, first passes on the complete messages that it has received.
 //! * At a stop, it reads at least the bytes that the kernel has accepted until then.
 
+use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::ops::Range;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
-use tokio::sync::{Semaphore, SemaphorePermit};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::sync::{AcquireError, Semaphore, SemaphorePermit, oneshot};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tokio_rustls::server::TlsStream;
 
 use super::intake::Intake;
@@ -36,6 +40,9 @@ const MAX_DRAIN_DELAY: Duration = Duration::from_secs(2);
 
 /// A Beat gives up after 30 seconds of silence.
 pub(crate) const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The messages of one client that may wait for their acks. Filebeat sends two ahead by default.
+const MAX_PENDING_ACKS: usize = 16;
 
 /// Finds the end of a protocol's messages.
 pub(crate) trait Framing: Send {
@@ -71,7 +78,11 @@ pub(crate) struct Shared {
     pub shutdown: Shutdown,
     pub progress: Arc<Progress>,
     pub(super) last_read: Arc<LastRead>,
+    /// A permit for each byte.
+    pub(super) pool: Semaphore,
     pub(super) large_messages: Semaphore,
+    /// The connections that wait for either.
+    pub(super) waiting: AtomicUsize,
 }
 
 impl Shared {
@@ -108,6 +119,37 @@ struct Drain {
     owed_bytes: u64,
 }
 
+/// The answer to a message whose lines are in the lanes.
+struct PendingAck {
+    answer: Vec<u8>,
+    delivered: oneshot::Receiver<bool>,
+}
+
+/// Waits until the oldest message is delivered, and returns its answer. Cancel safe.
+async fn next_ack(pending: &mut VecDeque<PendingAck>) -> Result<Vec<u8>, Refusal> {
+    let Some(oldest) = pending.front_mut() else { return std::future::pending().await };
+    let is_delivered = (&mut oldest.delivered).await == Ok(true);
+    let answer = pending.pop_front().map(|ack| ack.answer);
+    if !is_delivered {
+        // The client would take a later ack for this one.
+        pending.clear();
+        return Err(unconfirmed());
+    }
+    Ok(answer.unwrap_or_default())
+}
+
+fn unconfirmed() -> Refusal {
+    Refusal::unavailable("its batch was not delivered, so it has to send it again")
+}
+
+/// A right to hold memory.
+enum Room<'a> {
+    /// Of [`Shared::pool`].
+    Share(SemaphorePermit<'a>),
+    /// Of [`Shared::large_messages`].
+    Permit(SemaphorePermit<'a>),
+}
+
 /// One client.
 pub(crate) struct Connection<'a> {
     pub server: &'a Shared,
@@ -128,7 +170,10 @@ pub(crate) struct Connection<'a> {
     /// Received bytes, of which those before `start` are used.
     buffer: Vec<u8>,
     start: usize,
+    /// Its bytes of [`Shared::pool`].
+    share: Option<SemaphorePermit<'a>>,
     permit: Option<SemaphorePermit<'a>>,
+    pending_acks: VecDeque<PendingAck>,
 }
 
 impl<'a> Connection<'a> {
@@ -146,7 +191,9 @@ impl<'a> Connection<'a> {
             drain: None,
             buffer: Vec::new(),
             start: 0,
+            share: None,
             permit: None,
+            pending_acks: VecDeque::new(),
         }
     }
 
@@ -170,8 +217,9 @@ impl<'a> Connection<'a> {
 
             self.buffer.drain(..std::mem::take(&mut self.start));
             self.send_lines().await?;
-            if self.buffer.len() > SMALL_MESSAGE && self.permit.is_none() {
-                self.acquire_permit().await?;
+            let had_permit = self.permit.is_some();
+            self.reserve(self.buffer.len()).await?;
+            if self.permit.is_some() && !had_permit {
                 deadline = None;
             }
             if !self.buffer.is_empty() {
@@ -193,9 +241,10 @@ impl<'a> Connection<'a> {
     /// Like [`Connection::take_buffer`], and gives up the right to hold much memory.
     pub async fn release(&mut self, message: Received) -> Result<(), Refusal> {
         self.take_buffer(message);
-        if self.permit.is_some() {
+        if self.permit.is_some() || self.share.is_some() {
             self.send_lines().await?;
             self.buffer = self.take_unfinished();
+            self.share = None;
             self.permit = None;
         }
         Ok(())
@@ -217,16 +266,106 @@ impl<'a> Connection<'a> {
         written.ok().and_then(Result::ok).ok_or_else(|| Refusal::unavailable("it does not read the answer"))
     }
 
-    /// Waits for the right to hold much memory, which lasts until [`Connection::release`].
+    /// Waits for the right to hold this many bytes, which lasts until [`Connection::release`].
+    pub async fn reserve(&mut self, bytes: usize) -> Result<(), Refusal> {
+        let held = SMALL_MESSAGE + self.share.as_ref().map_or(0, SemaphorePermit::num_permits);
+        if bytes <= held || self.permit.is_some() {
+            return Ok(());
+        }
+
+        let more = u32::try_from((bytes - held).next_multiple_of(SMALL_MESSAGE)).unwrap_or(u32::MAX);
+        let server = self.server;
+        let room = match server.pool.try_acquire_many(more) {
+            Ok(share) => Room::Share(share),
+            Err(_) => {
+                self.wait_for_room(async {
+                    tokio::select! {
+                        permit = server.large_messages.acquire() => permit.map(Room::Permit),
+                        share = server.pool.acquire_many(more) => share.map(Room::Share),
+                    }
+                })
+                .await?
+            }
+        };
+        match (room, &mut self.share) {
+            (Room::Permit(permit), _) => self.permit = Some(permit),
+            (Room::Share(more), Some(share)) => share.merge(more),
+            (Room::Share(share), None) => self.share = Some(share),
+        }
+        Ok(())
+    }
+
+    /// Like [`Connection::reserve`], for a message of any allowed size.
     pub async fn acquire_permit(&mut self) -> Result<(), Refusal> {
-        let mut acquiring = std::pin::pin!(self.server.large_messages.acquire());
-        while self.permit.is_none() {
-            match timeout(KEEPALIVE_INTERVAL, &mut acquiring).await {
-                Ok(permit) => self.permit = Some(permit.expect("the semaphore is never closed")),
-                Err(_) => self.write_keepalive().await?,
+        if self.permit.is_none() {
+            let server = self.server;
+            self.permit = Some(self.wait_for_room(server.large_messages.acquire()).await?);
+        }
+        Ok(())
+    }
+
+    async fn wait_for_room<T>(
+        &mut self,
+        acquiring: impl Future<Output = Result<T, AcquireError>>,
+    ) -> Result<T, Refusal> {
+        let mut acquiring = std::pin::pin!(acquiring);
+        self.server.waiting.fetch_add(1, Ordering::Relaxed);
+        let acquired = loop {
+            if let Some(acquired) = self.answer_during(&mut acquiring).await.transpose() {
+                break acquired;
+            }
+        };
+        self.server.waiting.fetch_sub(1, Ordering::Relaxed);
+        Ok(acquired?.expect("the semaphores are never closed"))
+    }
+
+    /// Sends `answer` once `delivered` says so, and after the earlier answers. Waits if there are too many of those.
+    pub async fn queue_ack(
+        &mut self,
+        answer: Vec<u8>,
+        delivered: oneshot::Receiver<bool>,
+    ) -> Result<(), Refusal> {
+        self.pending_acks.push_back(PendingAck { answer, delivered });
+        self.settle_acks(MAX_PENDING_ACKS).await
+    }
+
+    /// Waits until at most `left` acks are pending, or the source stops.
+    pub async fn settle_acks(&mut self, left: usize) -> Result<(), Refusal> {
+        while self.pending_acks.len() > left {
+            let is_last_wait = *self.shutdown.borrow();
+            let before = self.pending_acks.len();
+            self.answer_during(std::future::pending::<()>()).await?;
+            if is_last_wait && self.pending_acks.len() == before {
+                return Err(unconfirmed());
             }
         }
         Ok(())
+    }
+
+    /// Sends acks and keepalives until `work` is done, or the source stops.
+    pub async fn keep_alive<T>(&mut self, work: impl Future<Output = T>) -> Result<T, Refusal> {
+        let mut work = std::pin::pin!(work);
+        loop {
+            let is_last_wait = *self.shutdown.borrow();
+            let before = self.pending_acks.len();
+            if let Some(result) = self.answer_during(&mut work).await? {
+                return Ok(result);
+            }
+            if is_last_wait && self.pending_acks.len() == before {
+                return Err(unconfirmed());
+            }
+        }
+    }
+
+    /// Runs `work` until it is done, or until an ack or a keepalive is due and has been sent.
+    async fn answer_during<T>(&mut self, work: impl Future<Output = T>) -> Result<Option<T>, Refusal> {
+        tokio::select! {
+            biased;
+            answer = next_ack(&mut self.pending_acks) => self.write(&answer?).await?,
+            result = work => return Ok(Some(result)),
+            () = sleep(KEEPALIVE_INTERVAL) => self.write_keepalive().await?,
+        }
+        Ok(None)
     }
 
     /// Asks the client to wait.
@@ -238,13 +377,24 @@ impl<'a> Connection<'a> {
     /// Returns the number of new bytes; 0 if the client has left or the source has stopped.
     async fn read(&mut self, deadline: Option<Instant>) -> Result<usize, Refusal> {
         self.buffer.reserve(SMALL_MESSAGE);
-        if self.drain.is_none() {
+        while self.drain.is_none() {
+            let has_ack = !self.pending_acks.is_empty();
+            let has_room = self.permit.is_some() || self.share.is_some();
             let mut piece = (&mut self.stream).take(SMALL_MESSAGE as u64);
             tokio::select! {
                 biased;
-                () = stopped(&mut self.shutdown) => {}
+                answer = next_ack(&mut self.pending_acks) => self.write(&answer?).await?,
+                () = stopped(&mut self.shutdown) => break,
                 read = piece.read_buf(&mut self.buffer) => return Ok(read.unwrap_or(0)),
-                () = tokio::time::sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => return Err(Refusal::timed_out()),
+                () = sleep_until(deadline.unwrap_or_else(Instant::now)), if deadline.is_some() => return Err(Refusal::timed_out()),
+                () = sleep(KEEPALIVE_INTERVAL), if has_ack || has_room => {
+                    if has_room && self.server.waiting.load(Ordering::Relaxed) > 0 {
+                        return Err(Refusal::busy("it has stalled inside a large message, and other clients wait"));
+                    }
+                    if has_ack {
+                        self.write_keepalive().await?;
+                    }
+                }
             }
         }
         Ok(self.read_at_stop().await)

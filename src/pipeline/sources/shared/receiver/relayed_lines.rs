@@ -14,7 +14,7 @@ use crate::base::event::{
     Batch, EventKey, NO_TIME, Nanos, Origin, OutputStream, Row, RowFlags, SharedOrigin, Span, StageState,
 };
 use crate::base::lexer::literals;
-use crate::base::lexer::short_text::{BLOCK, lossy_str};
+use crate::base::lexer::short_text::BLOCK;
 use crate::pipeline::sources::shared::Decoder;
 use crate::pipeline::sources::shared::decode::truncated_len;
 
@@ -49,17 +49,8 @@ impl From<Origin> for LineOrigin {
     }
 }
 
-/// Maximum size of a name that becomes part of an origin. Stages keep origins for a long time.
-pub(crate) const MAX_NAME_BYTES: usize = 1024;
-
 /// Maximum size of the members beside a line. Kubernetes allows 256 KiB of annotations.
 pub(crate) const MAX_ENVELOPE_BYTES: usize = 512 << 10;
-
-/// A sender's name for something, within [`MAX_NAME_BYTES`].
-pub(crate) fn to_name(text: impl AsRef<[u8]>) -> String {
-    let text = text.as_ref();
-    lossy_str(&text[..truncated_len(text, MAX_NAME_BYTES)]).into_owned()
-}
 
 /// A run of lines under construction.
 #[derive(Debug, Default)]
@@ -222,6 +213,7 @@ impl Decoder for ShippedDecoder {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::base::lexer::short_text::lossy_str;
 
     proptest::proptest! {
         #![proptest_config(crate::base::lexer::seeded())]

@@ -27,7 +27,10 @@ const PARTITIONS: usize = 8;
 /// Docker has one connection per container.
 const MAX_CONNECTIONS: usize = 4096;
 
-/// Number of large or compressed messages that are held at once.
+/// The bytes that the messages of all connections share. Filebeat's usual batch has about a megabyte.
+const POOL_BYTES: usize = 16 << 20;
+
+/// Number of further messages, of up to `max_body` each, that are held at once.
 const MAX_LARGE_MESSAGES: usize = 4;
 
 /// The part of such a source that differs between protocols.
@@ -105,7 +108,9 @@ impl StreamServer {
             max_body: self.listener.max_body,
             timeout: self.timeout,
             shutdown,
+            pool: Semaphore::new(POOL_BYTES),
             large_messages: Semaphore::new(MAX_LARGE_MESSAGES),
+            waiting: 0.into(),
         })
     }
 

@@ -80,6 +80,12 @@ fn with_a_multiplying_stage_the_budget_holds_lines_that_suddenly_expand() {
 }
 
 #[test]
+fn a_batch_has_a_limited_number_of_lines() {
+    assert_eq!([&b"a"[..], b"a\nb\nc"].map(batch_lines_len), [None, Some(4)]);
+    assert_eq!(batch_lines_len(&b"a\n".repeat(MAX_BATCH_BYTES / 2)), Some(2 * MAX_BATCH_LINES));
+}
+
+#[test]
 fn preview_sizes_only_the_first_batch() {
     let (sender, _batches) = sender(48 << 20, false);
     let [long, short] = ["long", "short"].map(|name| open(&sender, name));

@@ -11,6 +11,7 @@ use super::super::state::ParseState;
 use super::super::unwrap_decision::{Unwrap, decide, decision_of};
 use crate::base::event::envelope::text_members;
 use crate::base::event::envelope_marks::{EnvelopeMarks, LevelClaim};
+use crate::base::event::partition::to_name;
 use crate::base::event::time_resolution::{DefaultZone, set_time};
 use crate::base::event::{
     Batch, Identity, NO_TIME, Nanos, Origin, OutputStream, Row, SharedOrigin, Span, Wrapping,
@@ -183,9 +184,9 @@ impl Splitter {
         }
 
         let server = SharedOrigin::new(Origin {
-            deployment: deployment.map(str::to_owned),
-            template: template.map(str::to_owned),
-            container: container.map(str::to_owned),
+            deployment: deployment.map(to_name),
+            template: template.map(to_name),
+            container: container.map(to_name),
             ..own.origin.clone()
         });
         self.servers.insert(key, server.clone());

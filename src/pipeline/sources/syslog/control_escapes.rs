@@ -1,0 +1,93 @@
+//! Restores the control characters that rsyslog writes as `#` and three octal digits.
+//!
+//! rsyslog leaves a `#` of the text as it is, so `#012` may also be part of a number or a password. A message is changed only if it has a
+//! sure sign of escapes: a colour code, an indented line, or several tabs.
+
+use std::borrow::Cow;
+
+use memchr::memmem;
+
+const ESCAPE_LEN: usize = 4;
+
+/// The text with its tabs, line breaks and colour codes.
+pub(super) fn restore_controls(text: &[u8]) -> Cow<'_, [u8]> {
+    if memchr::memchr(b'#', text).is_none() || !is_escaped(text) {
+        return text.into();
+    }
+
+    let mut restored = Vec::with_capacity(text.len());
+    let mut copied = 0;
+    for at in memchr::memchr_iter(b'#', text) {
+        let control = match &text[at..] {
+            [b'#', b'0', b'3', b'3', b'[', ..] => 0x1b,
+            [b'#', b'0', b'1', b'1', ..] => b'\t',
+            [b'#', b'0', b'1', b'2', ..] => b'\n',
+            [b'#', b'0', b'1', b'5', ..] => b'\r',
+            _ => continue,
+        };
+        restored.extend_from_slice(&text[copied..at]);
+        restored.push(control);
+        copied = at + ESCAPE_LEN;
+    }
+    restored.extend_from_slice(&text[copied..]);
+    restored.into()
+}
+
+fn is_escaped(text: &[u8]) -> bool {
+    // JSON on one line has its own escapes, and rsyslog leaves no control character.
+    let is_document = text.starts_with(b"{\"") && text.ends_with(b"}");
+    if is_document || text.iter().any(|byte| *byte < b' ') {
+        return false;
+    }
+
+    // Go's and Java's loggers put tabs between their columns.
+    let is_column = |at: &usize| {
+        text[..*at].last().is_some_and(u8::is_ascii_alphanumeric)
+            && text.get(at + ESCAPE_LEN).is_some_and(|next| !next.is_ascii_digit())
+    };
+    ["#033[", "#012  ", "#012#011", "#015#012"]
+        .iter()
+        .any(|sign| memmem::find(text, sign.as_bytes()).is_some())
+        || text.trim_ascii_start().starts_with(b"#011at ")
+        || memmem::find_iter(text, b"#011").filter(is_column).count() > 1
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// What rsyslog makes of a text by default.
+    fn escaped(text: &str) -> String {
+        text.chars()
+            .map(|sign| if sign < ' ' { format!("#{:03o}", sign as u8) } else { sign.into() })
+            .collect()
+    }
+
+    #[test]
+    fn a_text_comes_back_as_it_was_logged() {
+        for text in [
+            "\x1b[31mERROR\x1b[0m no disk",
+            "2026-03-10T10:00:00Z\tERROR\tshop/pay.go:7\tno disk",
+            "\tat of.A(A.java:1)",
+            "failed\nTraceback (most recent call last):\n  File \"a.py\", line 1\nKeyError: 'a'\n\tmore\r\nend",
+            "{\n  \"level\": \"error\"\n}",
+            "order #012 is paid, like #0113 (#015) and #033",
+            "login password=Xy7#012kLmn#011x ok",
+            "invoice INV#01234 paid; see PR#0115 and PR#0116",
+            "color:#012abc; fill=\"#011345\"",
+            r##"{"ticket":"A#012"}"##,
+        ] {
+            assert_eq!(str::from_utf8(&restore_controls(escaped(text).as_bytes())), Ok(text));
+        }
+    }
+
+    proptest::proptest! {
+        #![proptest_config(crate::base::lexer::seeded())]
+
+        #[test]
+        fn escaping_again_gives_the_received_text(text in r"(#011|#012|#033|#0|[#\[ a1]){0,12}") {
+            let restored = String::from_utf8(restore_controls(text.as_bytes()).into_owned()).unwrap();
+            assert_eq!(escaped(&restored), text);
+        }
+    }
+}
