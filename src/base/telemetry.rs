@@ -2,7 +2,7 @@
 //!
 //! * Counters are updated per batch, never per event.
 //! * Invariant per branch, at every batch boundary:
-//!   `read + made + recovered = delivered + spooled + absorbed + joined + dropped + replayed + dead_lettered + held + left_behind + in_flight`.
+//!   `read + made + recovered = delivered + spooled + absorbed + joined + dropped + unrouted + replayed + dead_lettered + held + left_behind + in_flight`.
 //! * The difference, `unaccounted`, must be 0. Counters are updated under a shared lock and read under an exclusive
 //!   one, so a scrape always sees a boundary.
 
@@ -155,8 +155,10 @@ pub struct BranchCounters {
     pub absorbed: Counter,
     /// Records joined into another record's event.
     pub joined: Counter,
-    /// Dropped intentionally, for any reason.
+    /// Dropped intentionally, by a stage or a full spool.
     pub dropped: Counter,
+    /// Not taken by the sink's `when` or `otherwise`.
+    pub unrouted: Counter,
     /// Skipped because they were processed before the last restart.
     pub replayed: Counter,
     /// Dead letters: permanently rejected by the destination, or caused a panic.
@@ -189,6 +191,7 @@ pub struct BranchSnapshot {
     pub absorbed: u64,
     pub joined: u64,
     pub dropped: u64,
+    pub unrouted: u64,
     pub replayed: u64,
     pub dead_lettered: u64,
     pub in_flight: u64,
@@ -208,6 +211,7 @@ impl BranchSnapshot {
             + self.absorbed
             + self.joined
             + self.dropped
+            + self.unrouted
             + self.replayed
             + self.dead_lettered
             + self.in_flight
@@ -235,6 +239,7 @@ impl BranchCounters {
             absorbed: self.absorbed.get(),
             joined: self.joined.get(),
             dropped: self.dropped.get(),
+            unrouted: self.unrouted.get(),
             replayed: self.replayed.get(),
             dead_lettered: self.dead_lettered.get(),
             in_flight: self.in_flight.get(),

@@ -88,7 +88,8 @@ sinks:
         let script = Script { partitions: vec![batches(&text(100), &cuts)], ends: true };
         let outcome = mock_pipeline::run(mock_pipeline::plan(pipeline, script), None);
         let counters = ["errors", "rest"].map(|sink| branch_counters(&outcome, sink));
-        assert_eq!(counters.map(|sink| (sink.delivered.get(), sink.dropped.get())), [(10, 80), (20, 70)]);
+        let outcomes = counters.map(|sink| [sink.delivered.get(), sink.dropped.get(), sink.unrouted.get()]);
+        assert_eq!(outcomes, [[10, 60, 20], [20, 60, 10]]);
     }
 }
 
@@ -140,8 +141,8 @@ fn buffered_events_count_as_held() {
     assert_eq!(branch_counters(&outcome, "kept").held.get(), 0);
 }
 
-/// A branch's counters in the order of the accounting equation: three inputs, ten outputs.
-fn all(counters: &BranchCounters) -> [&Counter; 13] {
+/// A branch's counters in the order of the accounting equation: three inputs, eleven outputs.
+fn all(counters: &BranchCounters) -> [&Counter; 14] {
     [
         &counters.read,
         &counters.made,
@@ -151,6 +152,7 @@ fn all(counters: &BranchCounters) -> [&Counter; 13] {
         &counters.absorbed,
         &counters.joined,
         &counters.dropped,
+        &counters.unrouted,
         &counters.replayed,
         &counters.dead_lettered,
         &counters.in_flight,

@@ -23,6 +23,8 @@ pub struct BatchCounts {
     pub further_records: u64,
     /// Events dropped intentionally.
     pub dropped: u64,
+    /// Those of them that a sink's `when` or `otherwise` has not taken.
+    pub unrouted: u64,
     /// Lines that match no log format; kept as text.
     pub unparsed: u64,
     /// Records in which `parse` has found a level.
@@ -64,6 +66,7 @@ impl BatchCounts {
         self.blank += other.blank;
         self.further_records += other.further_records;
         self.dropped += other.dropped;
+        self.unrouted += other.unrouted;
         self.unparsed += other.unparsed;
         self.with_level += other.with_level;
         self.prefiltered += other.prefiltered;

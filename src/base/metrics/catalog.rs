@@ -103,7 +103,7 @@ pub const CONTAINERS: &[MetricInfo] = &[
     gauge(
         "mcp_deployment_out_of_memory",
         DEPLOYMENT,
-        "1 if the container's last run was OOM-killed, otherwise 0.",
+        "1 if an OOM kill has ended the container, otherwise 0.",
     )
     .alert("1"),
     counter(
@@ -314,7 +314,7 @@ pub const INTERNAL: &[MetricInfo] = &[
         "mcpp_sink_events_out_total",
         &["pipeline", "sink", "outcome"],
         "Events that left a sink's branch: `delivered`, `absorbed` into aggregates, `joined` to others, \
-         `dropped` by a filter or a full spool with `drop_oldest`, `replayed` (seen before the last \
+         `dropped` by a filter or a full spool with `drop_oldest`, `unrouted` (not taken by its `when` or `otherwise`), `replayed` (seen before the last \
          restart), `dead_lettered`, `left_behind` for the partition's next reader.",
     )
     .alert("outcome=\"dead_lettered\" increasing: `mcpp dlq list` shows why"),

@@ -142,6 +142,7 @@ impl Scrape {
             ("absorbed", events.absorbed),
             ("joined", events.joined),
             ("dropped", events.dropped),
+            ("unrouted", events.unrouted),
             ("replayed", events.replayed),
             ("dead_lettered", events.dead_lettered),
             ("left_behind", events.left_behind),

@@ -18,7 +18,7 @@ use crate::base::event::reducer::AnyAggregate;
 use crate::base::event::stage_state::FlushReason;
 use crate::base::event::{
     Batch, BatchCounts, Buffer, DynStageState, Event, EventKey, Identity, Lease, NO_TIME, Nanos, PartitionId,
-    RowFlags, Text,
+    Row, RowFlags, Text,
 };
 use crate::base::telemetry::failpoint;
 use crate::pipeline::checkpoint::{AckNotifier, AckTracker, FlushRecord};
@@ -474,7 +474,9 @@ impl Lane {
                 BranchPayload::Sink { chunk } => chunk.memory(),
                 BranchPayload::Delta { .. } => 0,
             });
-            lease.charge(bytes as usize, chunks.sum::<usize>().max(size_of_val(self.batch.rows.as_slice())));
+            // A line has had a row even if a stage has joined or dropped it.
+            let rows = self.batch.rows.len().max(self.batch.counts.read as usize) * size_of::<Row>();
+            lease.charge(bytes as usize, chunks.sum::<usize>().max(rows));
         }
         let reason = std::mem::take(&mut state.flushed).then(|| input.flush.unwrap_or(FlushReason::Idle));
         // While records remain to be replayed, the journal has the time already.
@@ -502,7 +504,9 @@ impl Lane {
             counters.read.add(counts.read);
             counters.made.add(counts.emitted + branch_counts.emitted);
             counters.joined.add(counts.joined + branch_counts.joined);
-            counters.dropped.add(counts.dropped + branch_counts.dropped);
+            let unrouted = counts.unrouted + branch_counts.unrouted;
+            counters.dropped.add(counts.dropped + branch_counts.dropped - unrouted);
+            counters.unrouted.add(unrouted);
             counters.replayed.add(std::mem::take(&mut out.replayed) + counts.replayed);
             let pending = state.stages.pending_keys(at);
             let buffered = partition_state::count_buffered(&pending);

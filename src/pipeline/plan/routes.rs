@@ -30,7 +30,7 @@ pub(super) fn build(
     };
     if !takes_the_rest(sink) {
         let settings = sink.sink_option(when::KIND.name)?;
-        let filter = Filter::from_settings(&settings, diags)?;
+        let filter = Filter::from_settings(&settings, diags)?.into_route();
         let mut stage = Stage::Map(Box::new(if sinks.iter().any(takes_the_rest) {
             filter.with_fallback()
         } else {
@@ -53,7 +53,7 @@ pub(super) fn build(
     let conditions: Vec<Expr> =
         routes.iter().filter_map(|route| when::condition(route, &mut Diags::default())).collect();
     let settings = conditions.iter().map(Expr::as_str).collect::<Vec<_>>().join("\n");
-    let stage = Stage::Map(Box::new(Filter::from(Expr::none_of(conditions))));
+    let stage = Stage::Map(Box::new(Filter::from(Expr::none_of(conditions)).into_route()));
     Some(planned(OTHERWISE, &settings, stage, input.to_filtered()))
 }
 

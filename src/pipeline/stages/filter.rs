@@ -96,6 +96,8 @@ pub struct Filter {
     path: &'static [&'static str],
     /// Another sink takes the events that do not match.
     has_fallback: bool,
+    /// It selects the events of a sink.
+    is_route: bool,
     steps: Steps,
 }
 
@@ -176,6 +178,11 @@ impl Filter {
     /// Declares that another sink takes the other events, so that none is dropped by mistake.
     pub fn with_fallback(self) -> Filter {
         Filter { has_fallback: true, ..self }
+    }
+
+    /// Counts the events that do not match as meant for other sinks.
+    pub fn into_route(self) -> Filter {
+        Filter { is_route: true, ..self }
     }
 
     /// Whether a row passes the filter.
@@ -448,6 +455,7 @@ impl Map for Filter {
         for row in 0..batch.rows.len() {
             if batch.rows[row].alive() && !self.keeps(batch, row, &mut scratch) {
                 batch.drop_row(row);
+                batch.counts.unrouted += u64::from(self.is_route);
             }
         }
     }

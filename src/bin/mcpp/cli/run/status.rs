@@ -66,6 +66,7 @@ struct SinkEvents {
     output: u64,
     waiting: u64,
     aggregated: u64,
+    unrouted: u64,
     dropped: u64,
     dead_letters: u64,
     /// Whether the destination is currently failing; the reason is logged separately.
@@ -74,19 +75,23 @@ struct SinkEvents {
 
 impl SinkEvents {
     fn new(sink: String, counters: &BranchSnapshot, failing: bool) -> SinkEvents {
-        let (output, aggregated) = (counters.delivered, counters.absorbed);
+        let (output, aggregated, unrouted) = (counters.delivered, counters.absorbed, counters.unrouted);
         let (dropped, dead_letters) = (counters.dropped, counters.dead_lettered);
         // Lines joined into another record are not separate events.
         let waiting = counters.in_flight + counters.spooled + counters.held;
-        let input = output + waiting + aggregated + dropped + dead_letters;
-        SinkEvents { sink, input, output, waiting, aggregated, dropped, dead_letters, failing }
+        let input = output + waiting + aggregated + unrouted + dropped + dead_letters;
+        SinkEvents { sink, input, output, waiting, aggregated, unrouted, dropped, dead_letters, failing }
     }
 
     /// Formats the counts, omitting the rare ones if they are zero.
     fn to_text(&self, number: impl Fn(u64) -> String) -> String {
         let always = [(self.input, "in"), (self.output, "out"), (self.waiting, "waiting")];
-        let rare =
-            [(self.aggregated, "aggregated"), (self.dropped, "dropped"), (self.dead_letters, "dead letters")];
+        let rare = [
+            (self.aggregated, "aggregated"),
+            (self.unrouted, "not routed here"),
+            (self.dropped, "dropped"),
+            (self.dead_letters, "dead letters"),
+        ];
         let rare = rare.into_iter().filter(|(count, _)| *count > 0);
         let all: Vec<String> =
             always.into_iter().chain(rare).map(|(count, name)| format!("{} {name}", number(count))).collect();
