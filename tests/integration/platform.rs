@@ -273,7 +273,10 @@ fn with_the_store_of_containerd_a_backup_asks_whether_an_image_can_be_pulled() {
             })
         });
         let file = engine.dir().join("backup.tar.gz").display().to_string();
-        let done = run(&engine, &["backup", "--output", &file]).assert_code(0);
+        let done = mcpp(["backup", "--output", &file, "--host", &engine.host()])
+            .env("HOME", engine.dir().to_str().unwrap())
+            .output()
+            .assert_code(0);
         assert_eq!(done.stderr.contains("docker save"), warns, "{}", done.stderr);
     }
 }
