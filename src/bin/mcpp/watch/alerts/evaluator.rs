@@ -298,6 +298,11 @@ impl Evaluator {
         all
     }
 
+    /// See [`HealthState::stopped_runs`].
+    pub fn stopped_runs(&self) -> BTreeMap<String, Nanos> {
+        self.state.health.stopped_runs()
+    }
+
     /// See [`HealthState::serving_containers`].
     pub fn serving_containers(&self, seen: &Observations) -> BTreeSet<String> {
         self.state.health.serving_containers(&seen.engines, self.state.log_clock.max(seen.now - MAX_LAG))

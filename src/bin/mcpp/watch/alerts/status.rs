@@ -40,6 +40,9 @@ pub struct MonitorStatus {
     /// engines an alert concerns, under whatever address.
     #[serde(default)]
     pub containers: BTreeMap<String, BTreeSet<String>>,
+    /// The start of each latest run that a request has ended, by container id. It stays true when the monitor stops.
+    #[serde(default)]
+    pub stopped_runs: BTreeMap<String, Nanos>,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -267,11 +267,11 @@ impl HealthTracker {
         {
             tracing::warn!("health omits tool calls: the logs take too long to read; name fewer deployments");
         }
+        let monitors = self.data_dir.as_ref().map(|dir| monitors::read(dir, now)).unwrap_or_default();
+        self.state.adopt_stopped_runs(&monitors.stopped_runs, poll);
         self.state.update(engines, now, &self.settings);
         let mut all = Facts { now, settings: &self.settings, state: &self.state, engines }.deployments();
-        if let Some(dir) = &self.data_dir {
-            monitors::add_findings(&monitors::read(dir, now).alerts, &mut all);
-        }
+        monitors::add_findings(&monitors.alerts, &mut all);
         all
     }
 

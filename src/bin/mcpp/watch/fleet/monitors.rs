@@ -1,6 +1,6 @@
 //! The alerts of the monitors that share a view's data directory.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -143,6 +143,8 @@ pub(crate) struct Monitors {
     pub(crate) alerts: Vec<FiringAlert>,
     /// A note about each monitor whose alerts are unknown.
     pub(crate) notes: Vec<String>,
+    /// See [`MonitorStatus::stopped_runs`](crate::watch::alerts::status::MonitorStatus::stopped_runs).
+    pub(crate) stopped_runs: BTreeMap<String, Nanos>,
     /// The containers of each polled engine, with its label `engine` if its monitor has several.
     engines: Vec<(Option<String>, Arc<BTreeSet<String>>)>,
 }
@@ -163,7 +165,12 @@ impl Monitors {
 pub(crate) fn read(data_dir: &Path, now: Nanos) -> Monitors {
     let (mut alerts, mut notes) = (Vec::new(), Vec::new());
     let mut polled = Vec::new();
+    let mut stopped_runs = BTreeMap::new();
     for status in read_all(data_dir) {
+        for (id, run) in status.iter().flat_map(|one| &one.stopped_runs) {
+            let latest = stopped_runs.entry(id.clone()).or_default();
+            *latest = *run.max(&*latest);
+        }
         match status {
             Ok(one) if one.running && now.saturating_sub(one.updated_at) < MAX_AGE => {
                 let engines = one.containers.into_iter().map(|(engine, ids)| (engine, Arc::new(ids)));
@@ -191,7 +198,7 @@ pub(crate) fn read(data_dir: &Path, now: Nanos) -> Monitors {
         let is_new = seen.insert((labels, one.containers.clone()));
         is_new || one.alert.is_critical()
     });
-    Monitors { alerts, notes, engines: polled }
+    Monitors { alerts, notes, stopped_runs, engines: polled }
 }
 
 /// Adds the firing alerts to the findings of one container engine's deployments, because a monitor repeats its probes
@@ -217,8 +224,6 @@ pub(crate) fn add_findings(alerts: &[FiringAlert], all: &mut [DeploymentHealth])
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use super::*;
     use crate::watch::health::testing::{NOW, running};
     use crate::watch::health::{EnginePoll, Facts, HealthSettings, HealthState};

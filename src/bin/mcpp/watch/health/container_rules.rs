@@ -292,11 +292,21 @@ impl Container<'_> {
 
     fn tool_errors(&self) -> Option<Finding> {
         let limits = &self.settings.limits;
-        let counts = self.activity?.calls_after(self.now - limits.tool_window).counts;
+        let (activity, start) = (self.activity?, self.now - limits.tool_window);
+        let counts = activity.calls_after(start).counts;
         let (calls, errors) = (counts.calls, counts.errors());
-        (calls > 0 && errors as f64 * 100.0 > limits.tool_errors * calls as f64).then(|| {
-            let why =
-                format!("{errors} of {calls} tool calls failed in the last {}", minutes(limits.tool_window));
+        // The logged calls are then those of other tools.
+        let lacks_calls =
+            activity.totals.values().any(|tool| tool.calls == 0 && tool.errors > 0 && tool.last_seen > start);
+        let most_calls = if lacks_calls { calls + errors } else { calls };
+
+        (calls > 0 && errors as f64 * 100.0 > limits.tool_errors * most_calls as f64).then(|| {
+            let failed = if lacks_calls {
+                count(errors, "tool call")
+            } else {
+                format!("{errors} of {calls} tool calls")
+            };
+            let why = format!("{failed} failed in the last {}", minutes(limits.tool_window));
             self.finding(Rule::ToolErrors, Severity::Warning, why)
         })
     }

@@ -177,6 +177,16 @@ impl ContainerRecord {
             is_unresponsive.then(|| self.unresponsive_since.unwrap_or(status.at).min(status.at));
     }
 
+    /// The start of its latest run, if a request has ended that.
+    pub(super) fn stopped_run(&self) -> Option<Nanos> {
+        self.run.filter(|_| self.exit_cause == ExitCause::Requested)
+    }
+
+    /// Learns from elsewhere that a request has ended the run with this start.
+    pub(super) fn note_stop_request(&mut self, run: Nanos) {
+        (self.run, self.exit_cause) = (Some(run), ExitCause::Requested);
+    }
+
     /// Decides why the latest run ended; see [`EnginePoll::omits_stops`].
     fn classify_exit(&mut self, status: &DeploymentStatus, details: &Details, omits_stops: bool) {
         let (one, events) = (&status.deployment, &status.events);

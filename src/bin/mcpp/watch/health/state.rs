@@ -100,6 +100,21 @@ impl HealthState {
         self.apply_windows(&mut counts, Nanos::MAX, Nanos::MIN, true);
     }
 
+    /// The start of each latest run that a request has ended, by container id.
+    pub fn stopped_runs(&self) -> BTreeMap<String, Nanos> {
+        self.containers.iter().filter_map(|(id, record)| Some((id.clone(), record.stopped_run()?))).into_map()
+    }
+
+    /// Takes over a monitor's [`HealthState::stopped_runs`], because the engine soon forgets its events.
+    pub fn adopt_stopped_runs(&mut self, runs: &BTreeMap<String, Nanos>, poll: &EnginePoll) {
+        for status in &poll.statuses {
+            let id = &status.deployment.id;
+            if let Some(&run) = runs.get(id).filter(|run| details_of(status).started == Some(**run)) {
+                self.containers.entry(id.clone()).or_default().note_stop_request(run);
+            }
+        }
+    }
+
     /// Prepares a view's evaluation at `now`: applies the latest poll of each engine and the added counts.
     pub fn update(&mut self, polls: &[EnginePoll], now: Nanos, settings: &HealthSettings) {
         self.observe(polls, now, settings);

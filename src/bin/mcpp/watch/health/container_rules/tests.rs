@@ -305,6 +305,7 @@ fn failing_calls_cause_a_warning_only_where_they_occur() {
     for (deployment, [calls, failures, rejected], others, expected) in [
         ("web", [10, 1, 0], 0, "healthy ok"),
         ("web", [30, 0, 12], 0, "warning WARN 12 of 30 tool calls failed in the last 5 minutes"),
+        ("web", [0, 0, 12], 12, "warning WARN 12 tool calls failed in the last 5 minutes"),
         ("web", [8, 8, 0], 200, "warning WARN push fails, 8 of 8 since "),
         ("web", [0, 5, 0], 0, "warning WARN push fails, 5 times since "),
         ("replica", [8, 8, 0], 0, "healthy ok"),
@@ -316,6 +317,24 @@ fn failing_calls_cause_a_warning_only_where_they_occur() {
         counts.tools.add(NOW, key("list"), ToolCounts { calls: others, ..Default::default() });
         let found = judge(EnginePoll { statuses: vec![container("")], ..EnginePoll::default() }, counts);
         assert!(found.starts_with(expected), "{found}");
+    }
+}
+
+#[test]
+fn a_view_learns_a_forgotten_stop_from_a_monitor() {
+    let settings = &HealthSettings::default();
+    let poll = |status| [EnginePoll { statuses: vec![status], ..EnginePoll::default() }];
+    let mut monitor = HealthState::default();
+    monitor.update(&poll(container("90 start, 61 kill:15, 60 die:143")), NOW, settings);
+
+    // In the second, a later run has ended.
+    for (events, is_known) in [("90 start, 60 die:143", true), ("30 start, 20 die:143", false)] {
+        let engines = &poll(DeploymentStatus { events: Default::default(), ..container(events) });
+        let mut view = HealthState::default();
+        view.adopt_stopped_runs(&monitor.stopped_runs(), &engines[0]);
+        view.update(engines, NOW, settings);
+        let all = Facts { now: NOW, settings, state: &view, engines }.deployments();
+        assert_eq!(all[0].health.0[0].why == "stopped by request", is_known, "{events}");
     }
 }
 
