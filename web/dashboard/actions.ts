@@ -3,7 +3,7 @@
 import { button, byId, type Child, el, fill } from "../shared/dom";
 import { problemOf, send, serverPath } from "./api";
 import type { ChangeResult, Reason, Row, Session } from "./protocol";
-import { loading, problemBox, toast, withAttributes, withId } from "./widgets";
+import { loading, problemBox, prose, toast, withAttributes, withId } from "./widgets";
 
 const DURATIONS = { "1h": "1 hour", "4h": "4 hours", "24h": "1 day", "7d": "7 days" };
 
@@ -37,22 +37,32 @@ function confirmChange(verb: string, target: string, detail: Child, change: () =
 const action = (verb: string, name: string, run: () => void) =>
   withAttributes(button(verb, run), { "aria-label": `${verb} ${name}` });
 
+/** A redraw keeps a button whose attributes are equal, so they must have all that its click uses. */
+const silenceAction = (verb: string, target: string, server: string, run: () => void) =>
+  withAttributes(action(verb, target, run), { "data-server": server });
+
+export function unsilenceButton(target: string, { allow }: Session): Child {
+  const end = () => send("DELETE", "silences", { target });
+  const ask = () => confirmChange("Unsilence", target, "Notifications are sent again.", end);
+  return allow.includes("silence") && silenceAction("Unsilence", target, "", ask);
+}
+
 /** Silences one of a row's reasons, or without one its worst problem. */
-export function silenceButton(row: Row, { allow }: Session, reason?: Reason): Child {
-  if (!allow.includes("silence")) return undefined;
+export function silenceButton(row: Row, session: Session, reason?: Reason): Child {
+  if (!session.allow.includes("silence")) return undefined;
   const { silence_target: target, silenced_until } = reason ?? row;
-  const name = reason ? target : row.key;
-  const subject = { server: row.key, target: reason?.silence_target };
-  if (silenced_until) {
-    const end = () => send("DELETE", "silences", subject);
-    return action("Unsilence", name, () => confirmChange("Unsilence", target, "Notifications are sent again.", end));
-  }
-  return action("Silence", name, () => {
+  if (silenced_until) return unsilenceButton(target, session);
+
+  return silenceAction("Silence", target, row.key, () => {
     const duration = el("select", "", ...Object.entries(DURATIONS).map(([value, name]) => new Option(name, value)));
-    const start = () => send("POST", "silences", { ...subject, duration: duration.value });
+    const start = () => send("POST", "silences", { server: row.key, target, duration: duration.value });
     confirmChange("Silence", target, el("label", "", "Send no notifications for ", duration), start);
   });
 }
+
+/** Says how to get the buttons for silences, if they are missing. */
+export const silenceHint = ({ allow }: Session): Child[] =>
+  allow.includes("silence") ? [] : prose("to silence alerts here, set `web.allow: [silence]` or `--allow silence`");
 
 export function containerButtons(row: Row, { allow }: Session): HTMLElement[] {
   if (!allow.includes("restart") || !row.can_restart) return [];

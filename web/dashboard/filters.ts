@@ -21,6 +21,9 @@ const PRESETS = new Map([
   ["365d", "Last year"],
 ]);
 
+/** The period during which the reader has typed a range, until it is applied. Other controls leave that text alone. */
+let typedIn: string | undefined;
+
 export const presetName = ({ since, until }: Period) => (until ? undefined : PRESETS.get(since));
 
 function showRange(view: View, { files }: Session): void {
@@ -39,22 +42,32 @@ function showRange(view: View, { files }: Session): void {
   );
   preset.value = presetName(period) ? period.since : "custom";
   if (implied) preset.value = implied.value;
+  if (typedIn !== JSON.stringify(period)) typedIn = undefined;
+  if (typedIn) preset.value = "custom";
   preset.onchange = () => {
+    typedIn = undefined;
     if (preset.value === "custom") byId("range").hidden = false;
     else goToPeriod(preset.value);
   };
   const start = period.since === ALL_TIME ? now() - format.HOUR : resolve(period.since);
-  fromInput.value = format.boundary(start);
   toInput.placeholder = files ? "end" : "now";
-  toInput.value = period.until ? format.boundary(resolve(period.until)) : "";
+  if (!typedIn) {
+    fromInput.value = format.boundary(start);
+    toInput.value = period.until ? format.boundary(resolve(period.until)) : "";
+  }
+  byId("range").oninput = () => {
+    typedIn = JSON.stringify(period);
+  };
   fill("range-error");
   byId("range").hidden = preset.value !== "custom";
   byId("range").onsubmit = (event) => {
     event.preventDefault();
     const from = format.parseTime(fromInput.value, start, NaN);
-    const to = format.parseTime(toInput.value, period.until ? resolve(period.until) : now(), now());
-    if (from < to) goToPeriod(iso(from), toInput.value.trim() && iso(to));
-    else if (from >= to) fill("range-error", "The range must start before it ends.");
+    const to = format.parseTime(toInput.value, from, now());
+    if (from < to) {
+      typedIn = undefined;
+      goToPeriod(iso(from), toInput.value.trim() && iso(to));
+    } else if (from >= to) fill("range-error", "The range must start before it ends.");
     else fill("range-error", `Write times like ${format.dateTime(now(), false)}.`);
   };
 }

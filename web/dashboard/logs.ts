@@ -9,7 +9,7 @@ import { showPicker } from "./picker";
 import { poll } from "./polling";
 import type { Problem, SearchReading, Session } from "./protocol";
 import { showQuery } from "./query";
-import { currentView, go, href, periodOf, refined, type View } from "./view";
+import { currentView, go, href, periodOf, refined, setDraft, type View } from "./view";
 import { link, prose, withAttributes } from "./widgets";
 
 const EXAMPLES = [
@@ -50,12 +50,21 @@ function explanation(q: string, { kind, expression, includes_text }: SearchReadi
 
 function showSearchField(q: string, signal: AbortSignal): void {
   const input = byId<HTMLInputElement>("search");
+  const typed = () => {
+    const text = input.value.trim();
+    return text.slice(0, new TextEncoder().encodeInto(text, new Uint8Array(MAX_SENT_BYTES)).read);
+  };
   input.value = q;
+  // The field drops line breaks, which is no change by the reader.
+  const shown = input.value;
+  setDraft(() => (input.value === shown ? {} : refined({ q: typed() })), signal);
   byId("search-form").onsubmit = (event) => {
     event.preventDefault();
-    const text = input.value.trim();
-    const { read } = new TextEncoder().encodeInto(text, new Uint8Array(MAX_SENT_BYTES));
-    go(refined({ q: text.slice(0, read) }));
+    go(refined({ q: typed() }));
+  };
+  // Escape and the field's own button empty it without typing.
+  input.oninput = (event) => {
+    if (q && !input.value && !(event as InputEvent).inputType) go(refined({ q: "" }));
   };
 
   const focusSearch = (event: KeyboardEvent) => {

@@ -1,8 +1,8 @@
 // The overview: the fleet's counts and rows as they are now, and the report for the range.
 
-import { badge, byId, type Child, el, keyed } from "../shared/dom";
+import { badge, byId, type Child, el, heading, keyed } from "../shared/dom";
 import * as format from "../shared/format";
-import { silenceButton } from "./actions";
+import { silenceButton, silenceHint, unsilenceButton } from "./actions";
 import { clockTime, findingText, withLocalTimes } from "./clock";
 import { type Fleet, isInScope, nameOf, watchFleet } from "./fleet";
 import type { Reason, Row, Session } from "./protocol";
@@ -10,7 +10,7 @@ import { arrange, update } from "./refresh";
 import { showReport } from "./report";
 import type { Key } from "./requests";
 import { hrefWithFilters, type View } from "./view";
-import { link, prose, stateBadge, TONE_CLASSES, withAttributes } from "./widgets";
+import { link, prose, stateBadge, TONE_CLASSES, table, withAttributes } from "./widgets";
 
 const MAX_UNFOLDED = 6;
 let isUnfolded = false;
@@ -20,7 +20,8 @@ export const alertBadge = ({ alert }: Reason) => alert && badge(alert === "firin
 export const silenceNote = (row: Row | Reason) =>
   row.silenced_until && `silenced until ${clockTime(row.silenced_until, false)}`;
 
-function showSummary({ counts, is_loading, selection_notice }: Fleet, view: View): void {
+function showSummary({ counts, is_loading, selection_notice }: Fleet, view: View, session: Session): void {
+  const hint = counts.alerts > 0 ? silenceHint(session) : [];
   const states: [count: number, name: string, className: string][] = [
     [counts.lost_hosts, counts.lost_hosts === 1 ? "host lost" : "hosts lost", "bad"],
     [counts.down, "down", "bad"],
@@ -35,6 +36,8 @@ function showSummary({ counts, is_loading, selection_notice }: Fleet, view: View
     .map(([count, name, className]) => el("span", "count", el("b", className, format.count(count)), ` ${name} `));
   const remarks = [
     counts.alerts > 0 && el("li", "bad", `${format.plural(counts.alerts, "alert")} firing`),
+    counts.silenced_alerts > 0 && el("li", "", `${format.plural(counts.silenced_alerts, "alert")} silenced`),
+    hint.length > 0 && el("li", "", ...hint),
     counts.calls_unknown > 0 && el("li", "", `calls unknown on ${format.count(counts.calls_unknown)}`),
     selection_notice && el("li", "", ...prose(selection_notice)),
     is_loading && el("li", "warn", "waiting for an engine"),
@@ -91,7 +94,7 @@ function cells(row: Row, session: Session): Child[] {
         row.reasons.some(({ alert }) => alert) ||
         !!row.silenced_until) &&
         silenceButton(row, session, unsilenced),
-      row.is_server && withAttributes(log, { "aria-label": `Log of ${row.key}` }),
+      row.has_log && withAttributes(log, { "aria-label": `Log of ${row.key}` }),
     ),
   ];
 }
@@ -113,6 +116,17 @@ function showFold(quiet: Row[]): void {
     withAttributes(el("span", "names", ...names), { "aria-hidden": "true" }),
     el("span", "button", isUnfolded ? "Hide" : "Show"),
   );
+}
+
+function showSilences({ silences }: Fleet, session: Session): void {
+  const rows = silences.map(({ target, until, comment }) => [
+    el("code", "", target),
+    clockTime(until, false),
+    comment,
+    unsilenceButton(target, session),
+  ]);
+  const list = table("Silences", ["Alerts", "Until", "Comment", "Action"], ["name", "", "wide", ""], rows);
+  update(byId("silences"), ...(rows.length > 0 ? [heading("Silences"), list] : []));
 }
 
 function emptyText({ is_loading, rows }: Fleet, { has_engines }: Session): string {
@@ -166,7 +180,8 @@ export function showOverview(view: View, session: Session, signal: AbortSignal):
     arrange(byId("rows"), groupByProject([...items.values()], headings));
     byId("fleet-columns").hidden = items.size === 0;
     update(byId("fleet-empty"), ...(rows.length === 0 ? prose(emptyText(fleet, session)) : []));
-    showSummary(fleet, view);
+    showSummary(fleet, view, session);
+    showSilences(fleet, session);
     showFold(quiet);
     byId("fold").onclick = () => {
       isUnfolded = !isUnfolded;

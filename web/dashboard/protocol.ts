@@ -109,11 +109,11 @@ key: string, name: string,
 /**
  * `LOST`, `DOWN`, `HANG`, `WARN`, `ALERT`, `stop`, `ok`, `up`, or `–` for a forwarded server without findings.
  */
-state: string, tone: Tone,
+state: string, tone: Tone, is_server: boolean,
 /**
- * Only a server has a log.
+ * True for a server, and for the alerts of a removed one.
  */
-is_server: boolean, container?: string, template?: string,
+has_log: boolean, container?: string, template?: string,
 /**
  * Its Compose project.
  */
@@ -146,7 +146,16 @@ export type FleetCounts = { down: number, warning: number, ok: number,
 /**
  * The part of `ok` that no probe, health check or call confirms.
  */
-running: number, stopped: number, forwarded: number, lost_hosts: number, alerts: number, calls_unknown: number, };
+running: number, stopped: number, forwarded: number, lost_hosts: number,
+/**
+ * Without the silenced ones.
+ */
+alerts: number, silenced_alerts: number, calls_unknown: number, };
+
+/**
+ * A silence in force, whether or not its alerts fire.
+ */
+export type ActiveSilence = { target: string, until: Time, comment?: string, };
 
 /**
  * The facts about all rows.
@@ -155,7 +164,7 @@ export type FleetSummary = {
 /**
  * Whether an engine has yet to answer for the first time.
  */
-is_loading: boolean, counts: FleetCounts,
+is_loading: boolean, counts: FleetCounts, silences: Array<ActiveSilence>,
 /**
  * Warnings: a stopped monitor, a failing sink.
  */
@@ -184,7 +193,7 @@ order?: Array<string>,
 /**
  * Whether an engine has yet to answer for the first time.
  */
-is_loading: boolean, counts: FleetCounts,
+is_loading: boolean, counts: FleetCounts, silences: Array<ActiveSilence>,
 /**
  * Warnings: a stopped monitor, a failing sink.
  */
@@ -403,7 +412,7 @@ export type AdvisedFix = { where: string, what: string, paste: string, };
 export type Advice = { missing: Array<MissingSignal>, fixes: Array<AdvisedFix>, };
 
 /**
- * `POST servers/KEY/restart` and `…/stop` with `{}`, `POST silences` with `{server, duration}`, and
- * `DELETE silences` with `{server}`. The last two also take the `silence_target` of a reason as `target`.
+ * `POST servers/KEY/restart` and `…/stop` with `{}`, `POST silences` with `{server, target, duration}`, and
+ * `DELETE silences` with `{target}`. The target is a `silence_target`.
  */
 export type ChangeResult = { done: string, };

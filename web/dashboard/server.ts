@@ -2,7 +2,7 @@
 
 import { button, byId, type Child, el, empty, fill, heading } from "../shared/dom";
 import * as format from "../shared/format";
-import { containerButtons, silenceButton } from "./actions";
+import { containerButtons, silenceButton, silenceHint } from "./actions";
 import { get, hasStatus, serverPath } from "./api";
 import { clockTime, findingText, withLocalTimes } from "./clock";
 import { watchFleet } from "./fleet";
@@ -67,7 +67,9 @@ function showRow(row: Row, view: View, session: Session): void {
     view.at &&
     row.reasons.length === 0 &&
     empty(`No findings now. The log below is from around ${clockTime(view.at)}.`);
-  update(byId("findings"), ...row.reasons.map((reason) => finding(reason, row, session)), past);
+  const hint = row.reasons.some(({ alert }) => alert === "firing") ? silenceHint(session) : [];
+  const findings = row.reasons.map((reason) => finding(reason, row, session));
+  update(byId("findings"), ...findings, past, hint.length > 0 && el("p", "faint", ...hint));
 }
 
 function showUnlisted(key: Key, session: Session): void {
@@ -176,7 +178,7 @@ export function showServer(view: View, session: Session, signal: AbortSignal): v
   /** The row that usage and advice are about. A template's worst row can change. */
   let examined: { key?: Key; requests?: AbortController } = {};
   const startLog = () => {
-    if (hasLog || row?.is_server === false) return;
+    if (hasLog || row?.has_log === false) return;
     hasLog = true;
     const at = troubleStart(view, row);
     showLog({ ...view, at }, at ? including(periodOf(view), at, format.HOUR) : periodOf(view), session, signal);

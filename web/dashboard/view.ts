@@ -77,9 +77,16 @@ export function hrefWithFilters(target: View): string {
   return href({ ...target, since, until, team, host });
 }
 
+let draft: (() => View) | undefined;
+
+/** Names the choices that the reader has typed but not applied. Any other change applies them too. */
+export function setDraft(read: () => View, signal: AbortSignal): void {
+  draft = () => (signal.aborted ? {} : read());
+}
+
 /** Changes the given parts of the view, and records it in the browser's history. An unchanged view is read again. */
 export function go(change: View): void {
-  const next = href({ ...currentView(), ...change });
+  const next = href({ ...currentView(), ...draft?.(), ...change });
   if (next === href(currentView())) dispatchEvent(new Event("hashchange"));
   else location.hash = next;
 }

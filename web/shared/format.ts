@@ -60,13 +60,17 @@ export function time(timestamp: string, period?: Range, seconds = true): string 
 /** `2026-03-10 02:00 – 04:00`. */
 export const range = ({ from, to }: Range) => `${boundary(from)} – ${boundary(to).slice(sameDay(from, to) ? 11 : 0)}`;
 
-/** Reads `2026-03-10 03:05`, or `03:05` on the day of `previous`, with an optional offset. An empty field is `fallback`. */
+/** Reads `2026-03-10 03:05`, or `03:05:12.345` on the day of `previous`, with an optional offset. An empty field is `fallback`. */
 export function parseTime(text: string, previous: number, fallback: number): number {
   if (text.trim() === "") return fallback;
-  const [, date, time, offset] =
-    /^(\d{4}-\d\d-\d\d)?[ T]?(\d\d:\d\d(?::\d\d)?)?(Z|[+-]\d\d:\d\d)?$/.exec(text.trim()) ?? [];
-  if (!date && !time) return NaN;
-  const ms = Date.parse(`${date ?? dateTime(previous).slice(0, 10)}T${time ?? "00:00"}${offset ?? "Z"}`);
+  const [, date, hour, rest, offset] =
+    /^(\d{4}-\d\d-\d\d)?[ T]?(?:(\d\d?)(:\d\d(?::\d\d(?:\.\d+)?)?))?(Z|[+-]\d\d:\d\d)?$/.exec(text.trim()) ?? [];
+  if ((!date && !hour) || (!date && Number.isNaN(previous))) return NaN;
+
+  const day = date ?? dateTime(previous).slice(0, 10);
+  // `Date` reads February 30 as a day in March.
+  if (new Date(`${day}T00:00Z`).getUTCDate() !== Number(day.slice(8))) return NaN;
+  const ms = Date.parse(`${day}T${(hour ?? "0").padStart(2, "0")}${rest ?? ":00"}${offset ?? "Z"}`);
   return offset || Number.isNaN(ms) ? ms : instant(ms);
 }
 

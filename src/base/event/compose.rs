@@ -18,6 +18,11 @@ pub fn service_of(labels: &[(String, String)]) -> Option<&str> {
     first_label(labels, [SERVICE_LABEL, "io.podman.compose.service"])
 }
 
+/// The labels of a container with this project and service.
+pub fn to_labels(project: String, service: String) -> [(String, String); 2] {
+    [(PROJECT_LABEL.to_owned(), project), (SERVICE_LABEL.to_owned(), service)]
+}
+
 /// The name of a container or an image after `PROJECT-`. Older versions of Compose write `PROJECT_`.
 pub fn without_project<'a>(name: &'a str, project: &str) -> Option<&'a str> {
     name.strip_prefix(project)?.strip_prefix(['-', '_'])

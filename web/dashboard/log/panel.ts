@@ -181,7 +181,7 @@ export function showLog(
         "div",
         "actions",
         search,
-        hasHistory && downloadButtons({ ...filter, ...period }, signal),
+        hasHistory && downloadButtons({ ...filter, ...period }),
         wrapButton(list.element, requestDraw),
         follow,
       ),

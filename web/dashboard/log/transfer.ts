@@ -4,7 +4,7 @@ import { millis } from "../../shared/data";
 import { button, el } from "../../shared/dom";
 import * as format from "../../shared/format";
 import { offsetAt, wallTime, zone } from "../../shared/zone";
-import { address, get, problemOf, type Query, request } from "../api";
+import { problemOf, type Query, request } from "../api";
 import type { Line } from "../protocol";
 import { copy, link, toast } from "../widgets";
 import { cursorOf, type Entry, hasTime, isLine } from "./ring";
@@ -48,21 +48,24 @@ export async function copyEntries(event: ClipboardEvent, entries: Entry[], selec
   }
 }
 
-/** The browser streams the file to its disk, and shows the progress. */
-async function download(query: Query, signal: AbortSignal): Promise<void> {
+/** The page takes the file itself, because a browser shows nobody why a link's download has failed. */
+async function download(query: Query): Promise<void> {
+  toast("The download starts when mcpp has read the range");
   try {
-    // A proxy's sign-in page must not become the file.
-    await get("session", {}, signal);
-    Object.assign(link(address("download", query), ""), { download: "" }).click();
-    toast("The download starts when mcpp has read the range");
+    const response = await request("download", query, {});
+    const [, name = ""] = /filename=(\S+)/.exec(response.headers.get("content-disposition") ?? "") ?? [];
+    const file = URL.createObjectURL(await response.blob());
+    Object.assign(link(file, ""), { download: name }).click();
+    setTimeout(() => URL.revokeObjectURL(file), format.MINUTE);
   } catch (error) {
-    toast(problemOf(error).error);
+    const { error: reason, help } = problemOf(error);
+    toast(`The download has failed: ${reason}${help ? `; ${help}` : ""}`);
   }
 }
 
-export function downloadButtons(selection: Query, signal: AbortSignal): HTMLElement {
+export function downloadButtons(selection: Query): HTMLElement {
   const buttons = ["Text", "NDJSON"].map((name) => {
-    const control = button(name, () => download({ ...selection, zone, format: name.toLowerCase() }, signal));
+    const control = button(name, () => download({ ...selection, zone, format: name.toLowerCase() }));
     return Object.assign(control, { ariaLabel: `Download ${name}` });
   });
   return el("span", "actions", el("span", "faint", "Download"), ...buttons);

@@ -162,11 +162,11 @@ export class Testbed {
     return this.serve("dashboard", `--web=127.0.0.1:${await this.webPort()}`, `--label=${this.label}`, ...flags);
   }
 
-  /** Runs pipelines/web.yaml, with the label as its only selector. */
-  async pipeline(): Promise<Dashboard> {
+  /** Runs pipelines/web.yaml, by default with the label as its only selector. */
+  async pipeline(selector?: string): Promise<Dashboard> {
     this.env.WEB_PORT = String(await this.webPort());
     const text = readFileSync("../pipelines/web.yaml", "utf8").replace("all: true, ", "");
-    return this.serve("run", this.write("web.yaml", text));
+    return this.serve("run", this.write("web.yaml", selector ? text.replace(/labels: \[.*?\]/, selector) : text));
   }
 
   /** Waits until the archive has `count` lines with `text`. The hour's end may rotate it. */

@@ -116,6 +116,78 @@ test("a search is explained, and its matches are marked", () =>
     }
   }));
 
+test("another control applies a typed search and keeps a typed range, and Escape ends the search", () =>
+  open("view=logs", async (page) => {
+    await matches(page, "3,004");
+    await page.selectOption("#preset", "custom");
+    await page.fill("#from", "2026-03-01 10:50");
+    await page.fill("#search", "deadlock");
+    await page.getByRole("button", { name: /^Error/ }).click();
+    await matches(page, "1");
+    assert.deepEqual(
+      [await page.inputValue("#search"), await page.inputValue("#from")],
+      ["deadlock", "2026-03-01 10:50"],
+    );
+
+    await page.press("#search", "Escape");
+    await matches(page, "2");
+  }));
+
+test("a range takes times as the rows show them, and only days that exist", () =>
+  open("view=logs", async (page) => {
+    await page.selectOption("#preset", "custom");
+    await type(page, "#from", "2026-02-30 10:00");
+    await shows(page, "#range-error", /Write times like/);
+
+    await page.fill("#from", "2026-02-27 9:00:00.500");
+    await type(page, "#to", "10:00:09.500");
+    await eventually(() => assert.match(page.url(), /since=2026-02-27T09:00:00.500Z&until=2026-02-27T10:00:09.500Z/));
+  }));
+
+test("the names and patterns of a report find their lines, and a broken server opens on its trouble", async () => {
+  const lines = [
+    ...["a", "b"].map((key) => `Tool 'create_issue' failed after 3ms: KeyError: '${key}'`),
+    ...Array.from({ length: 2000 }, () => "Tool 'search' completed in 3ms"),
+  ].map((message, at) =>
+    JSON.stringify({ timestamp: timeOf(at), level: at < 2 ? "ERROR" : "INFO", message, deployment: "github" }),
+  );
+  await visit(
+    browser,
+    linkTo(await serve(bed.write("github.ndjson", `${lines.join("\n")}\n`)), "view=server&server=github"),
+    async (page) => {
+      await shows(page, "#findings", /2 tool calls failed|Failures of/);
+      await shows(page, "#log", /KeyError/);
+
+      await page.click("#to-logs");
+      for (const text of ["github/create_issue", "KeyError: '<*>'"]) {
+        assert.equal((await search(page, text)).lines.filter((line) => /KeyError/.test(line.text)).length, 2, text);
+      }
+      assert.deepEqual((await search(page, "gitlab/create_issue")).lines, []);
+    },
+  );
+});
+
+test("a failed download says why", () =>
+  open("view=logs", async (page) => {
+    await page.route("**/api/download?*", (route) =>
+      route.fulfill({ status: 503, json: { error: "no room", help: "free some" } }),
+    );
+    await page.getByRole("button", { name: "Download Text" }).click();
+    await shows(page, "#toast", /has failed: no room; free some/);
+  }));
+
+test("a copy of the cookie ends with its session", () =>
+  open("", async (page) => {
+    await loaded(page, "#report");
+    const cookie = (await page.context().cookies()).map(({ name, value }) => `${name}=${value}`).join("; ");
+    const status = async () => (await fetch(`${dashboard.url}api/session`, { headers: { cookie } })).status;
+    assert.equal(await status(), 200);
+
+    await page.getByRole("button", { name: "Sign out" }).click();
+    await shows(page, "h1", /^Sign in$/);
+    assert.equal(await status(), 401);
+  }));
+
 test("levels, values and the histogram narrow the lines", () =>
   open("view=logs", async (page) => {
     await page.click("#log .line:has-text('rm -rf')");

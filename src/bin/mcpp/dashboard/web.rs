@@ -33,6 +33,7 @@ mod rows;
 mod search;
 mod server_name;
 mod server_page;
+mod sign_outs;
 mod state;
 mod stream;
 mod viewers;
@@ -54,6 +55,7 @@ use mcpp::pipeline::engine::tap::BatchObserver;
 use mcpp::read::LogReadError;
 pub(crate) use recording::{Recording, Survey};
 use routes::Routes;
+use sign_outs::SignOuts;
 pub(crate) use state::PageHost;
 use state::WebState;
 
@@ -94,6 +96,7 @@ impl WebServer {
                 (stored.text.clone(), Some(stored))
             }
         };
+        let sign_outs = SignOuts::new(scope.data_dir.as_deref());
         let (started, result) = mpsc::channel();
         let serve = async move || {
             let listener = tokio::net::TcpListener::from_std(listener).map_err(cannot_listen);
@@ -105,7 +108,10 @@ impl WebServer {
             drop(started.send(Ok(state.pipeline().and_then(|pipeline| pipeline.observer(&state.viewers)))));
             let server = HttpServer {
                 tls: config.tls.clone(),
-                handler: Arc::new(Routes { access: Access::new(config, &token), state: state.clone() }),
+                handler: Arc::new(Routes {
+                    access: Access::new(config, &token, sign_outs),
+                    state: state.clone(),
+                }),
                 max_connections: 256,
                 header_timeout: Duration::from_secs(90),
                 drain_timeout: Duration::ZERO,

@@ -2,7 +2,7 @@
 //!
 //! * `Host` must not be a name that a stranger's DNS could point here.
 //! * A browser's request to the API must come from the page itself, so another port of the same host is foreign.
-//! * A session is its expiry, signed with the token. Sessions therefore outlive a restart, and end with the token.
+//! * A session is its expiry, signed with the token. Sessions therefore outlive a restart, and end with the token or a sign-out.
 
 use std::io::{self, Write as _};
 use std::net::IpAddr;
@@ -17,6 +17,7 @@ use ring::hmac;
 use ring::rand::SystemRandom;
 
 use super::problem::Problem;
+use super::sign_outs::SignOuts;
 use mcpp::base::event::{DAY, Nanos, SECOND};
 use mcpp::base::net::host::{is_loopback, parse_address, requested_host};
 use mcpp::base::net::web_config::{MIN_TOKEN_CHARS, WebConfig};
@@ -78,6 +79,7 @@ pub(super) struct Access {
     token_tag: hmac::Tag,
     /// Differs by token, because browsers share cookies between the ports of a host.
     cookie_name: String,
+    sign_outs: SignOuts,
 }
 
 fn header_text(head: &Parts, name: impl header::AsHeaderName) -> Option<&str> {
@@ -85,10 +87,10 @@ fn header_text(head: &Parts, name: impl header::AsHeaderName) -> Option<&str> {
 }
 
 impl Access {
-    pub(super) fn new(config: WebConfig, token: &str) -> Access {
+    pub(super) fn new(config: WebConfig, token: &str, sign_outs: SignOuts) -> Access {
         let key = hmac::Key::new(hmac::HMAC_SHA256, token.as_bytes());
         let cookie_name = format!("mcpp_{}", BASE64.encode(&hmac::sign(&key, b"cookie").as_ref()[..3]));
-        Access { config, token_tag: hmac::sign(&key, token.as_bytes()), key, cookie_name }
+        Access { config, token_tag: hmac::sign(&key, token.as_bytes()), key, cookie_name, sign_outs }
     }
 
     /// The one check of every request.
@@ -127,7 +129,7 @@ impl Access {
         }
         let caller = match self.named_user(peer, head) {
             Some(name) => Caller::Named(name),
-            None if is_script || self.has_session(head, now) => Caller::TokenHolder,
+            None if is_script || !self.sessions(head, now).is_empty() => Caller::TokenHolder,
             None if matches!(path, "/" | "/api/login" | "/api/logout") => Caller::Anonymous,
             None => return Err(unauthorized("the request has no valid token or session")),
         };
@@ -183,7 +185,8 @@ impl Access {
         hmac::verify(&self.key, text.trim().as_bytes(), self.token_tag.as_ref()).is_ok()
     }
 
-    fn has_session(&self, head: &Parts, now: Nanos) -> bool {
+    /// The expiry of each valid session in a request's cookies.
+    fn sessions(&self, head: &Parts, now: Nanos) -> Vec<Nanos> {
         let expiry_of = |cookie: &[u8]| {
             let value =
                 str::from_utf8(cookie).ok()?.trim().strip_prefix(&self.cookie_name)?.strip_prefix('=')?;
@@ -194,7 +197,9 @@ impl Access {
         let lists = head.headers.get_all(header::COOKIE).iter();
         lists
             .flat_map(|list| list.as_bytes().split(|byte| *byte == b';'))
-            .any(|cookie| expiry_of(cookie) > Some(now))
+            .filter_map(expiry_of)
+            .filter(|expiry| *expiry > now && !self.sign_outs.has(*expiry))
+            .collect()
     }
 
     /// Trades the token for the value of `Set-Cookie`.
@@ -207,8 +212,11 @@ impl Access {
         Ok(self.cookie(&format!("{expiry}.{signature}"), SESSION_LIFETIME, head))
     }
 
-    /// The value of `Set-Cookie` that removes the session from the browser.
-    pub(super) fn end_session(&self, head: &Parts) -> String {
+    /// Ends the request's session, and returns the value of `Set-Cookie` that removes it from the browser.
+    pub(super) fn end_session(&self, head: &Parts, now: Nanos) -> String {
+        for expiry in self.sessions(head, now) {
+            self.sign_outs.add(expiry, now);
+        }
         self.cookie("", 0, head)
     }
 

@@ -7,12 +7,13 @@ use hyper::StatusCode;
 
 use super::problem::{ApiResult, Problem, to_body};
 use super::protocol::ChangeResult;
-use super::rows::{self, Silencing};
+use super::rows;
 use super::state::WebState;
+use crate::watch::alerts::notify::SilenceTarget;
 use crate::watch::fleet::snapshot::live::{ChangeError, ContainerRequest, Operation};
 use mcpp::base::config::Interval;
 use mcpp::base::config::web::Permission;
-use mcpp::base::event::nanos;
+use mcpp::base::event::{Nanos, nanos};
 use mcpp::base::net::tasks;
 
 /// The changes that one request may make.
@@ -46,38 +47,36 @@ impl Changes<'_> {
         change.await.map_err(Problem::unavailable)?
     }
 
-    /// Silences the row's reason that has `target`, or else its worst problem. Without a duration, it ends that silence.
-    pub(super) fn silence(&self, key: &str, target: Option<&str>, duration: Option<&str>) -> ApiResult {
+    /// Silences one of a row's targets.
+    pub(super) fn silence(&self, key: &str, target: &str, duration: &str) -> ApiResult {
         let user = self.authorize(Permission::Silence)?;
-        let live = self.state.live();
-        let entry = rows::find_exact(&live, key)?;
-        let silencing = match target {
-            None => Silencing { target: entry.silence_target(), active: entry.silence.as_ref() },
-            Some(target) => {
-                let found = rows::reasons(&live.fleet, entry)
-                    .into_iter()
-                    .find(|(reason, _)| reason.silence_target == target);
-                let (_, silencing) = found.ok_or_else(|| {
-                    Problem::new(StatusCode::CONFLICT, format!("{} has no such alert at present", entry.name))
-                })?;
-                silencing
-            }
+        let target = {
+            let live = self.state.live();
+            let entry = rows::find_exact(&live, key)?;
+            let has_ended =
+                || Problem::new(StatusCode::CONFLICT, format!("{} has no such alert at present", entry.name));
+            rows::find_target(&live.fleet, entry, target).ok_or_else(has_ended)?
         };
 
-        let duration =
-            duration.map(Interval::parse).transpose().map_err(Problem::invalid)?.map(|time| nanos(time.0));
-        let target = match (duration, silencing.active) {
-            (Some(0), _) => return Err(Problem::invalid("the duration is zero").with_help("write 30m or 2h")),
-            (Some(_), _) => silencing.target,
-            (None, Some(silence)) => silence.target.clone(),
-            (None, None) => {
-                return Err(Problem::new(StatusCode::CONFLICT, format!("{} is not silenced", entry.name)));
-            }
-        };
-        let result = live.set_silence(&target, duration, Some(format!("by {user}")));
-        drop(live);
+        match nanos(Interval::parse(duration).map_err(Problem::invalid)?.0) {
+            0 => Err(Problem::invalid("the duration is zero").with_help("write 30m or 2h")),
+            duration => self.set_silence(&target, Some(duration), &user),
+        }
+    }
+
+    pub(super) fn end_silence(&self, target: &str) -> ApiResult {
+        let user = self.authorize(Permission::Silence)?;
+        let silence =
+            self.state.live().fleet.silences.iter().find(|one| one.target.to_string() == target).cloned();
+        let silence =
+            silence.ok_or_else(|| Problem::new(StatusCode::NOT_FOUND, "this silence has ended already"))?;
+        self.set_silence(&silence.target, None, &user)
+    }
+
+    fn set_silence(&self, target: &SilenceTarget, duration: Option<Nanos>, user: &str) -> ApiResult {
+        let result = self.state.live().set_silence(target, duration, Some(format!("by {user}")));
         self.state.update();
-        finish(result, &user)
+        finish(result, user)
     }
 }
 

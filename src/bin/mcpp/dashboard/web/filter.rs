@@ -36,6 +36,8 @@ pub(super) struct LineFilter {
     services: HashSet<String>,
     /// Set once `services` has decided about a line, because an earlier release has archived it without its scope.
     pub(super) has_guessed: Arc<AtomicBool>,
+    /// Set once the search has asked for the project of a line that an earlier release has archived without it.
+    pub(super) has_missed_projects: Arc<AtomicBool>,
     pub(super) criteria: Criteria,
 }
 
@@ -81,6 +83,7 @@ impl LineFilter {
             engine_names: engines.contains(&false).then_some(engine_names),
             services: services.collect(),
             has_guessed: Arc::default(),
+            has_missed_projects: Arc::default(),
             engines,
             criteria,
         })

@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::archive::Archive;
 use super::criteria::Criteria;
-use super::exported_rows::{remove_ids, restore_outcomes};
+use super::exported_rows::{remove_ids, restore_outcomes, restore_projects};
 use super::filter::LineFilter;
 use super::line::UNTIMED;
 use super::params::{Params, TimeRange};
@@ -17,6 +17,7 @@ use super::problem::Problem;
 use super::protocol::Coverage;
 use super::read_queue::Stop;
 use super::recording::Recording;
+use super::search::compose_fields;
 use super::state::WebState;
 use crate::analyze::report::Timestamp;
 use crate::watch::fleet::snapshot::live::LiveFleet;
@@ -165,7 +166,8 @@ impl History {
         criteria: Criteria,
         source: Source,
     ) -> Result<History, Problem> {
-        let fields = criteria.field_names();
+        let mut fields = criteria.field_names();
+        omit_compose_fields(&mut fields, live, &source);
         let filter = Arc::new(LineFilter::new(live, params, criteria)?);
         let listed = live.fleet.entries.iter().filter_map(|entry| entry.deployment());
         let without_log = listed.filter(|one| one.keeps_no_log()).map(|one| one.id.clone()).collect();
@@ -182,11 +184,7 @@ impl History {
     /// Also notes the fields of the search's terms that no record has. Returns whether there are such terms.
     pub(super) fn watch_term_fields(&mut self, live: &LiveFleet) -> bool {
         let mut fields = self.filter.criteria.search.term_fields();
-        let mut listed = live.fleet.entries.iter().filter_map(|entry| entry.deployment());
-        if matches!(self.source, Source::Containers(_)) && listed.any(|one| one.project.is_some()) {
-            fields.retain(|name| name != "project");
-        }
-
+        omit_compose_fields(&mut fields, live, &self.source);
         self.fields.extend_from_slice(&fields);
         !fields.is_empty()
     }
@@ -244,6 +242,11 @@ impl History {
                                 selected server has its name or template";
                     notes.doubts.insert(note.to_owned());
                 }
+                if self.filter.has_missed_projects.load(Ordering::Relaxed) {
+                    let note = "older lines of the archive have no Compose project and service, so the search may miss or \
+                                wrongly include them; select their servers instead";
+                    notes.add_loss(note.to_owned());
+                }
                 if !is_whole {
                     notes.add_loss(
                         "the archive was rotated during the read, so lines may be missing".to_owned(),
@@ -285,6 +288,14 @@ impl History {
             );
         }
         Ok(notes)
+    }
+}
+
+/// Removes the names that containers answer for, because no record needs to have them.
+fn omit_compose_fields(fields: &mut Vec<String>, live: &LiveFleet, source: &Source) {
+    let mut listed = live.fleet.entries.iter().filter_map(|entry| entry.deployment());
+    if matches!(source, Source::Archive(_)) || listed.any(|one| one.project.is_some()) {
+        fields.retain(|name| compose_fields::label_of(name).is_none());
     }
 }
 
@@ -355,6 +366,9 @@ impl Map for SelectLines {
         remove(batch, rows);
         restore_outcomes(batch);
         let is_archive = matches!(self.source, Source::Archive(_));
+        if self.filter.criteria.search.asks_for_compose() && !restore_projects(batch) && is_archive {
+            self.filter.has_missed_projects.store(true, Ordering::Relaxed);
+        }
         remove_ids(batch, |batch, row| {
             let is_exported = is_archive || row.flags.has(RowFlags::EXTRACTED);
             (is_exported && row.alive()).then(|| parse_id(batch.text.stored(row.raw)).map(EventId))?

@@ -104,8 +104,9 @@ responses! {
         /// `LOST`, `DOWN`, `HANG`, `WARN`, `ALERT`, `stop`, `ok`, `up`, or `–` for a forwarded server without findings.
         state: &'static str,
         tone: Tone,
-        /// Only a server has a log.
         is_server: bool,
+        /// True for a server, and for the alerts of a removed one.
+        has_log: bool,
         container: Option<String>,
         template: Option<String>,
         /// Its Compose project.
@@ -140,8 +141,17 @@ responses! {
         stopped: u64,
         forwarded: usize,
         lost_hosts: usize,
+        /// Without the silenced ones.
         alerts: usize,
+        silenced_alerts: usize,
         calls_unknown: usize,
+    }
+
+    /// A silence in force, whether or not its alerts fire.
+    struct ActiveSilence {
+        target: String,
+        until: Timestamp,
+        comment: Option<String>,
     }
 
     /// The facts about all rows.
@@ -149,6 +159,7 @@ responses! {
         /// Whether an engine has yet to answer for the first time.
         is_loading: bool,
         counts: FleetCounts,
+        silences: Vec<ActiveSilence>,
         /// Warnings: a stopped monitor, a failing sink.
         notes: Vec<String>,
         /// Says which containers are shown, if the user has not selected them.
@@ -360,8 +371,8 @@ responses! {
         fixes: Vec<AdvisedFix>,
     }
 
-    /// `POST servers/KEY/restart` and `…/stop` with `{}`, `POST silences` with `{server, duration}`, and
-    /// `DELETE silences` with `{server}`. The last two also take the `silence_target` of a reason as `target`.
+    /// `POST servers/KEY/restart` and `…/stop` with `{}`, `POST silences` with `{server, target, duration}`, and
+    /// `DELETE silences` with `{target}`. The target is a `silence_target`.
     struct ChangeResult {
         done: String,
     }

@@ -102,7 +102,7 @@ fn find(head: &Parts, path: &str) -> Option<(Route, String)> {
 struct RequestBody {
     token: String,
     server: String,
-    target: Option<String>,
+    target: String,
     duration: String,
 }
 
@@ -153,7 +153,7 @@ impl Routes {
         let body = match route {
             Route::Page => return Ok(page(&head)),
             Route::Login => return Ok(with_cookie(access.start_session(&body.token, &head, unix_now())?)),
-            Route::Logout => return Ok(with_cookie(access.end_session(&head))),
+            Route::Logout => return Ok(with_cookie(access.end_session(&head, unix_now()))),
             Route::Stream => return stream::open(state, &params),
             Route::Download => return download::download(state, &params).await,
             Route::Session => to_body(&Session {
@@ -173,8 +173,8 @@ impl Routes {
             Route::Usage => server_page::usage(state, &key, &params).await?,
             Route::Advice => server_page::advice(state, &key).await?,
             Route::Container(operation) => changes.container(operation, &key).await?,
-            Route::Silence => changes.silence(&body.server, body.target.as_deref(), Some(&body.duration))?,
-            Route::EndSilence => changes.silence(&body.server, body.target.as_deref(), None)?,
+            Route::Silence => changes.silence(&body.server, &body.target, &body.duration)?,
+            Route::EndSilence => changes.end_silence(&body.target)?,
         };
         Ok(json(StatusCode::OK, body))
     }

@@ -6,7 +6,7 @@ use hyper::StatusCode;
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::problem::Problem;
-use super::protocol::{AlertState, FleetCounts, FleetSummary, Reason, Row, Tone};
+use super::protocol::{ActiveSilence, AlertState, FleetCounts, FleetSummary, Reason, Row, Tone};
 use crate::analyze::report::Timestamp;
 use crate::watch::alerts::alert::Labels;
 use crate::watch::alerts::notify::{Silence, SilenceTarget};
@@ -45,6 +45,7 @@ impl RowSet {
             running,
             stopped,
             alerts: fleet.alerts,
+            silenced_alerts: fleet.silenced_alerts,
             forwarded: count(|entry| entry.forwarded.is_some() && entry.findings.is_empty()),
             lost_hosts: count(|entry| {
                 entry.container.is_none() && entry.state() == EntryState::Found(Severity::Lost)
@@ -61,11 +62,20 @@ impl RowSet {
             summary: Some(FleetSummary {
                 is_loading,
                 counts,
+                silences: fleet.silences.iter().map(to_active_silence).collect(),
                 notes: fleet.notes.clone(),
                 selection_notice: fleet.selection_notice.clone(),
                 utc_offset,
             }),
         }
+    }
+}
+
+fn to_active_silence(Silence { target, ends_at, comment }: &Silence) -> ActiveSilence {
+    ActiveSilence {
+        target: target.to_string(),
+        until: Timestamp(*ends_at),
+        comment: comment.as_deref().map(mask_text),
     }
 }
 
@@ -106,10 +116,12 @@ pub(super) fn look_up<'a>(live: &'a LiveFleet, wanted: &str) -> KeyMatch<'a> {
     let on = |engine| Some((wanted.strip_suffix(key_host(live, engine)?)?.strip_suffix('@')?, Some(engine)));
     let (name, engine) = (0..live.fleet.hosts.len()).find_map(on).unwrap_or((wanted, None));
     if let Ok(entry) = find_exact(live, wanted) {
+        // An alert's row belongs to no engine, and may be about a template.
+        let subject = entry.alert_subject();
         return KeyMatch {
-            name: name.to_owned(),
-            engine: Some(entry.engine),
-            is_deployment: true,
+            name: subject.unwrap_or(name).to_owned(),
+            engine: subject.is_none().then_some(entry.engine),
+            is_deployment: subject.is_none(),
             entries: vec![entry],
         };
     }
@@ -152,15 +164,16 @@ fn tone(state: EntryState) -> Tone {
     }
 }
 
-/// How one alert is silenced.
-pub(super) struct Silencing<'a> {
-    pub(super) target: SilenceTarget,
-    /// The silence that covers it, whose target may be wider.
-    pub(super) active: Option<&'a Silence>,
+/// The target of a row that is written like this. The row's worst problem may have changed since the page has shown it.
+pub(super) fn find_target(fleet: &Fleet, entry: &FleetEntry, written: &str) -> Option<SilenceTarget> {
+    let of_findings =
+        entry.findings.iter().map(Some).chain([None]).map(|finding| entry.target_of_finding(finding));
+    let of_reasons = reasons(fleet, entry).into_iter().map(|(_, target)| target);
+    of_findings.chain(of_reasons).find(|target| target.to_string() == written)
 }
 
-/// The findings, then the other alerts.
-pub(super) fn reasons<'a>(fleet: &'a Fleet, entry: &FleetEntry) -> Vec<(Reason, Silencing<'a>)> {
+/// The findings, then the other alerts, each with the target of a new silence.
+fn reasons(fleet: &Fleet, entry: &FleetEntry) -> Vec<(Reason, SilenceTarget)> {
     let reason = |state, severity, text: &str, cause: &str, alert: Option<&FiringAlert>, labels: &Labels| {
         let target = entry.target_for(labels);
         let active = fleet.silences.iter().find(|silence| silence.mutes(labels, fleet.now));
@@ -173,7 +186,7 @@ pub(super) fn reasons<'a>(fleet: &'a Fleet, entry: &FleetEntry) -> Vec<(Reason, 
             silenced_until: active.map(|silence| Timestamp(silence.ends_at)),
             silence_target: active.map_or(&target, |silence| &silence.target).to_string(),
         };
-        (reason, Silencing { target, active })
+        (reason, target)
     };
 
     let mut all = Vec::new();
@@ -214,9 +227,10 @@ pub(super) fn to_row(live: &LiveFleet, entry: &FleetEntry) -> Row {
         state,
         tone,
         is_server: entry.container.is_some(),
+        has_log: entry.container.is_some() || entry.alert_subject().is_some(),
         container: entry.id().map(str::to_owned),
         template: entry.service.is_template.then(|| entry.service.id.name.clone()),
-        project: entry.deployment().and_then(|one| one.project.clone()),
+        project: entry.project.clone(),
         team: Some(&entry.service.team).filter(|team| !team.is_empty()).cloned(),
         host: fleet
             .hosts

@@ -5,6 +5,7 @@
 //! * Whatever else a text without steps means, it also finds the lines that contain it.
 
 mod clause;
+pub(super) mod compose_fields;
 mod index_terms;
 mod line_text;
 mod pasted;
@@ -19,7 +20,7 @@ use super::params::Params;
 use super::problem::Problem;
 use super::protocol::{SearchKind, SearchReading};
 use crate::analyze::query::{Query, QueryFormat};
-use clause::Clause;
+use clause::{Clause, Condition};
 use line_text::LineText;
 use mcpp::base::config::diagnostic::{Finding, Severity};
 use mcpp::base::event::Event;
@@ -94,7 +95,7 @@ impl Search {
         let clause = match condition {
             Some(Ok((condition, warnings))) => {
                 search.warnings.extend(warnings);
-                Clause::Condition(condition)
+                Clause::Condition(Box::new(Condition::new(condition)))
             }
             _ => {
                 let (clause, hints) = terms::parse(first);
@@ -169,7 +170,12 @@ impl Search {
 
     /// The condition, if the text is one.
     pub(super) fn condition(&self) -> Option<&Expr> {
-        if let Some(Clause::Condition(condition)) = &self.clause { Some(condition) } else { None }
+        if let Some(Clause::Condition(condition)) = &self.clause { Some(&condition.written) } else { None }
+    }
+
+    /// Whether it names a Compose project or service.
+    pub(super) fn asks_for_compose(&self) -> bool {
+        self.clause.as_ref().is_some_and(Clause::asks_for_compose)
     }
 
     /// The fields of its terms, such as `user` in `user:bob`, that a log may lack.

@@ -63,6 +63,8 @@ pub(crate) struct FleetEntry {
     /// The container's name, if the entry is a server.
     pub(crate) container: Option<String>,
     pub(crate) service: Service,
+    /// Its Compose project. A removed server keeps the one that it had.
+    pub(crate) project: Option<String>,
     /// Worst first.
     pub(crate) findings: Vec<Finding>,
     /// Most urgent first.
@@ -176,6 +178,16 @@ impl FleetEntry {
         self.alerts.first().filter(|_| self.findings.is_empty()).map(|one| &one.alert)
     }
 
+    /// The deployment or template of an entry that has only alerts, such as a removed container's.
+    pub(crate) fn alert_subject(&self) -> Option<&str> {
+        self.alerts.first().filter(|_| self.container.is_none() && self.findings.is_empty())?.subject()
+    }
+
+    /// Whether it is, or has alerts about, this deployment or template.
+    fn is_about(&self, name: &str) -> bool {
+        self.container.as_deref().or(self.alert_subject()) == Some(name) || self.service.id.name == name
+    }
+
     /// Identifies the worst finding.
     fn problem(&self) -> Option<(Rule, &Subject)> {
         self.findings.first().map(|finding| (finding.rule, &finding.subject))
@@ -194,7 +206,11 @@ impl FleetEntry {
         if let Some(alert) = self.leading_alert() {
             return self.target_for(&alert.labels);
         }
-        let worst = self.findings.first();
+        self.target_of_finding(self.findings.first())
+    }
+
+    /// The target that silences a finding, or without one the whole server.
+    pub(crate) fn target_of_finding(&self, worst: Option<&Finding>) -> SilenceTarget {
         let rule = worst.map_or("", |finding| finding.rule.alert_name());
         let is_about_service = worst.is_some_and(|finding| finding.subject == Subject::Service);
         let is_teams =
@@ -276,8 +292,12 @@ pub(crate) struct Fleet {
     pub(crate) chart: CallChart,
     /// The engines' names.
     pub(crate) hosts: Vec<String>,
-    /// The number of alerts on display.
+    /// The labels of the alerts on display.
+    pub(crate) alert_labels: Vec<Labels>,
+    /// The number of those that notify.
     pub(crate) alerts: usize,
+    /// The number of the others.
+    pub(crate) silenced_alerts: usize,
     /// The active silences.
     pub(crate) silences: Vec<Silence>,
     /// Notes about monitors whose alerts are unknown.
@@ -448,7 +468,7 @@ impl Fleet {
             let is_shown_here = if best.is_some() { rank(entry) == best } else { is_own_row(entry) };
             entry.alerts.extend(is_shown_here.then(|| firing.clone()));
         }
-        self.alerts += 1;
+        self.alert_labels.push(firing.alert.labels);
     }
 
     /// Dates, names and sorts the entries. A problem that continues from `previous` keeps its start.
@@ -466,6 +486,13 @@ impl Fleet {
                     alerts.map(|one| one.alert.starts_at).chain(finding.since).min().unwrap_or(self.now);
                 entry.since = Some(same.and_then(|old| old.since).map_or(since, |old| old.min(since)));
             }
+            entry.project = match (entry.deployment(), entry.container.as_deref().or(entry.alert_subject())) {
+                (Some(one), _) => one.project.clone(),
+                (None, Some(name)) => {
+                    previous.entries.iter().find(|old| old.is_about(name)).and_then(|old| old.project.clone())
+                }
+                (None, None) => None,
+            };
             entry.since = entry.leading_alert().map(|alert| alert.starts_at).or(entry.since);
             let silence = |labels: &Labels| silences.iter().find(|silence| silence.mutes(labels, self.now));
             let labels = entry
@@ -474,6 +501,9 @@ impl Fleet {
             entry.silence = silence(&labels).cloned();
             entry.alerts.iter_mut().for_each(|one| one.is_silenced = silence(&one.alert.labels).is_some());
         }
+        let is_silenced = |labels: &&Labels| silences.iter().any(|silence| silence.mutes(labels, self.now));
+        self.silenced_alerts = self.alert_labels.iter().filter(is_silenced).count();
+        self.alerts = self.alert_labels.len() - self.silenced_alerts;
         self.silences = silences.to_vec();
         self.disambiguate_names();
         self.entries.shared_sort_by_key(|one| (one.urgency(), one.state(), one.name.clone(), one.key()));

@@ -2,6 +2,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 
 use super::*;
+use crate::dashboard::web::sign_outs::SignOuts;
 use crate::dashboard::web::{PageHost, WebServer};
 use crate::watch::fleet::snapshot::scope::FleetScope;
 use mcpp::base::config::web::Permission;
@@ -89,8 +90,24 @@ fn head(headers: &[(&str, &str)]) -> Parts {
 }
 
 #[test]
+fn a_sign_out_ends_only_its_session_and_outlives_the_process() {
+    let dir = tempfile::tempdir().unwrap();
+    let access = || Access::new(WebConfig::default(), TOKEN, SignOuts::new(Some(dir.path())));
+    let requests = [0, 1].map(|now| {
+        let cookie = access().start_session(TOKEN, &head(&[]), now).unwrap();
+        head(&[("cookie", cookie.split_once(';').unwrap().0)])
+    });
+
+    access().end_session(&requests[0], DAY);
+    assert_eq!(
+        requests.map(|request| access().check([127, 0, 0, 1].into(), &request, DAY).is_ok()),
+        [false, true]
+    );
+}
+
+#[test]
 fn a_session_outlives_the_process_but_not_its_token_or_its_month() {
-    let access = |token| Access::new(WebConfig::default(), token);
+    let access = |token| Access::new(WebConfig::default(), token, SignOuts::default());
     let cookie = access(TOKEN).start_session(TOKEN, &head(&[("origin", "https://localhost")]), 0).unwrap();
     let (session, attributes) = cookie.split_once(';').unwrap();
     assert!(attributes.ends_with("HttpOnly; SameSite=Strict; Secure") && !session.contains(TOKEN));
@@ -113,7 +130,7 @@ fn only_a_trusted_proxy_names_a_user() {
         url: "https://ops.example.com/mcpp/".parse().ok(),
         ..WebConfig::default()
     };
-    let access = Access::new(config, TOKEN);
+    let access = Access::new(config, TOKEN, SignOuts::default());
     let check = |peer: &str, user, origin| {
         let head = head(&[("x-user", user), ("origin", origin), ("x-forwarded-for", "10.0.0.7")]);
         access.check(peer.parse().unwrap(), &head, 0).map_err(|problem| problem.status.as_u16())
@@ -128,7 +145,7 @@ fn only_a_trusted_proxy_names_a_user() {
 fn a_proxy_may_keep_or_strip_only_the_path_of_the_address() {
     for base in ["/logs", "/api", "/a/api/b"] {
         let url = format!("https://ops.example.com{base}/").parse().ok();
-        let access = Access::new(WebConfig { url, ..WebConfig::default() }, TOKEN);
+        let access = Access::new(WebConfig { url, ..WebConfig::default() }, TOKEN, SignOuts::default());
         for (_, route, _) in ROUTES {
             for prefix in [base, "", "/"] {
                 assert_eq!(access.own_path(&format!("{prefix}{route}")), route);

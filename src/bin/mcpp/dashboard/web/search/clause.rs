@@ -4,8 +4,8 @@ use std::fmt;
 
 use regex::{Regex, RegexBuilder};
 
-use super::index_terms;
 use super::line_text::LineText;
+use super::{compose_fields, index_terms};
 use mcpp::base::event::Field;
 use mcpp::pipeline::expr::{EvalScratch, Expr};
 use mcpp::pipeline::skipping::{Requirement, SearchTerms};
@@ -29,7 +29,7 @@ enum Shape {
     Phrase,
 }
 
-/// A text in any case, whose blanks match any white space.
+/// A text in any case, whose blanks match any white space. The `<*>` of an error's pattern matches any text.
 #[derive(Clone)]
 pub(super) struct Phrase {
     pub(super) text: String,
@@ -47,6 +47,7 @@ impl Phrase {
             regex_syntax::escape_into(word, &mut pattern);
         }
 
+        let pattern = pattern.replace(r"<\*>", ".*?");
         let finder = RegexBuilder::new(&pattern).case_insensitive(true).build();
         let shape = match text {
             _ if text.len() <= SHORT_NUMBER && text.bytes().all(|byte| byte.is_ascii_digit()) => {
@@ -92,15 +93,29 @@ pub(super) enum Clause {
     Quoted(Phrase),
     /// It matches a part of a line, or all of its level.
     Pattern(Regex),
-    Condition(Expr),
+    Condition(Box<Condition>),
     /// A term such as `user:bob`, which also finds its own text.
     Field(Box<FieldTerm>),
+}
+
+#[derive(Clone)]
+pub(super) struct Condition {
+    pub(super) written: Expr,
+    complete: Expr,
+}
+
+impl Condition {
+    pub(super) fn new(written: Expr) -> Condition {
+        Condition { complete: compose_fields::complete(&written), written }
+    }
 }
 
 #[derive(Clone)]
 pub(super) struct FieldTerm {
     pub(super) name: String,
     pub(super) condition: Expr,
+    /// Its meaning, for the user.
+    pub(super) reading: String,
     pub(super) written: Phrase,
     /// Set if a line that meets the condition has this text.
     pub(super) value: Option<Phrase>,
@@ -131,7 +146,7 @@ impl Clause {
                 };
                 line.has(finder) || line.level_names().any(starts_in_level)
             }
-            Clause::Condition(condition) => condition.eval(event.batch, event.index, scratch),
+            Clause::Condition(condition) => condition.complete.eval(event.batch, event.index, scratch),
             Clause::Field(term) => {
                 term.condition.eval(event.batch, event.index, scratch) || term.written.is_in(line)
             }
@@ -161,7 +176,7 @@ impl Clause {
             Clause::Pattern(finder) => {
                 Requirement::of_pattern(finder.as_str()).to_terms().map_words(index_terms::of_shown)
             }
-            Clause::Condition(condition) => condition.search_terms(),
+            Clause::Condition(condition) => condition.complete.search_terms(),
             Clause::Field(term) => {
                 term.value.as_ref().map(|value| index_terms::of_shown(&value.text)).unwrap_or_default()
             }
@@ -181,6 +196,16 @@ impl Clause {
                 Vec::from_iter((!has_built_in).then(|| term.name.clone()))
             }
             _ => Vec::new(),
+        }
+    }
+
+    pub(super) fn asks_for_compose(&self) -> bool {
+        match self {
+            Clause::All(parts) | Clause::Any(parts) => parts.iter().any(Clause::asks_for_compose),
+            Clause::Not(part) => part.asks_for_compose(),
+            Clause::Condition(condition) => condition.written.as_str() != condition.complete.as_str(),
+            Clause::Field(term) => compose_fields::label_of(&term.name).is_some(),
+            Clause::Text(_) | Clause::Quoted(_) | Clause::Pattern(_) => false,
         }
     }
 
@@ -219,8 +244,8 @@ impl fmt::Display for Clause {
                 write!(f, "\"{}\"", phrase.text.replace('"', "\\\""))
             }
             Clause::Pattern(finder) => write!(f, "/{finder}/"),
-            Clause::Condition(condition) => f.write_str(condition.as_str()),
-            Clause::Field(term) => f.write_str(term.condition.as_str()),
+            Clause::Condition(condition) => f.write_str(condition.written.as_str()),
+            Clause::Field(term) => f.write_str(&term.reading),
         }
     }
 }

@@ -13,17 +13,10 @@ use std::sync::LazyLock;
 use regex::{Captures, Regex, RegexBuilder};
 
 use super::clause::{Clause, FieldTerm, Phrase};
-use super::{compile_condition, pattern, quoted};
+use super::{compile_condition, compose_fields, pattern, quoted};
 use crate::dashboard::web::problem::Problem;
 use mcpp::base::config::suggest::near_miss;
 use mcpp::base::event::{Field, Level};
-
-/// The fields of its container by which a name finds a line, even if the record has its own field of that name.
-const CONTAINER_FIELDS: [(&str, &str); 3] =
-    [("project", PROJECT), ("service", SERVICE), ("service", "deployment")];
-
-const PROJECT: &str = "labels.com.docker.compose.project";
-const SERVICE: &str = "labels.com.docker.compose.service";
 
 const MAX_DEPTH: usize = 16;
 
@@ -53,6 +46,8 @@ static WILDCARD: LazyLock<Regex> = LazyLock::new(|| pattern(r"<\*>|\*+"));
 /// A word that is likely to be in a line's header.
 static DATE_OR_TIME: LazyLock<Regex> =
     LazyLock::new(|| pattern(r"^(?:[0-9]{4}-|[0-9]{2}:)[0-9][0-9TZ:.,-]+$"));
+
+static TOOL_OF_SERVER: LazyLock<Regex> = LazyLock::new(|| pattern(r"^([\w.-]+)/([A-Za-z_][\w.-]*)$"));
 
 /// A value that the expression language compares as a quantity.
 static QUANTITY: LazyLock<Regex> = LazyLock::new(|| pattern(r"^-?[0-9]{1,15}(\.[0-9]+)?(ms|s|m|h)?$"));
@@ -155,7 +150,10 @@ impl Parser {
         }
         let with_wildcards =
             || wildcard_pattern(word).and_then(|text| compile_pattern(&text).ok()).map(Clause::Pattern);
-        bare_pattern(word).or_else(with_wildcards).unwrap_or_else(|| Clause::Text(Phrase::new(word)))
+        bare_pattern(word)
+            .or_else(with_wildcards)
+            .or_else(|| tool_of_server(word))
+            .unwrap_or_else(|| Clause::Text(Phrase::new(word)))
     }
 
     fn check_name(&mut self, name: &str) {
@@ -243,6 +241,22 @@ fn wildcard_pattern(word: &str) -> Option<String> {
     has_wildcard.then(|| Vec::from_iter(WILDCARD.split(word).map(regex::escape)).join(".*?"))
 }
 
+/// `SERVER/TOOL`, as a report names a tool, also finds the lines of its calls.
+fn tool_of_server(word: &str) -> Option<Clause> {
+    let (_, [server, tool]) = TOOL_OF_SERVER.captures(word)?.extract();
+    let name = quoted(server);
+    let of_service = compose_fields::alternatives("service", server);
+    let text =
+        format!("tool.name == {} and (deployment == {name} or template == {name}{of_service})", quoted(tool));
+    Some(Clause::Field(Box::new(FieldTerm {
+        name: Field::TOOL_NAME.name().to_owned(),
+        condition: compile_condition(&text).ok()?.0,
+        reading: quoted(word),
+        written: Phrase::new(word),
+        value: Some(Phrase::new(tool)),
+    })))
+}
+
 /// Translates `NAME:VALUE` or a comparison to a condition. `NAME:(A OR B)` and `NAME:A|B` have several values.
 fn field(found: &Captures<'_>, written: &str) -> Option<Clause> {
     let operator = found.name("operator").map_or("==", |operator| operator.as_str());
@@ -258,17 +272,17 @@ fn field(found: &Captures<'_>, written: &str) -> Option<Clause> {
     let to_clause = |value: &str| {
         let name = found["name"].trim_start_matches('@');
         let (mut text, is_in_line) = to_condition(&found["name"], operator, value);
+        let reading = text.clone();
         if operator == "==" {
-            for (_, other) in CONTAINER_FIELDS.iter().filter(|(own, _)| *own == name) {
-                text += &format!(" or lower({other}) == {}", quoted(&unquoted(value).to_lowercase()));
-            }
+            text += &compose_fields::alternatives(name, &unquoted(value));
         }
 
-        let (condition, _) = compile_condition(&text).ok()?;
+        let condition = compose_fields::complete(&compile_condition(&text).ok()?.0);
         let value = is_in_line.then(|| Phrase::new(&unquoted(value)));
         Some(Clause::Field(Box::new(FieldTerm {
             name: name.to_owned(),
             condition,
+            reading,
             written: written.clone(),
             value,
         })))
@@ -289,11 +303,9 @@ fn to_condition(name: &str, operator: &str, written: &str) -> (String, bool) {
     let subject = match name.trim_start_matches('@') {
         "msg" => "message",
         "server" => "server ?? deployment",
-        "service" => &format!("service ?? {SERVICE} ?? deployment"),
-        "project" => &format!("project ?? {PROJECT}"),
         other => other,
     };
-    let is_prose = matches!(name, "message" | "msg" | "raw" | "server" | "service");
+    let is_prose = matches!(name, "message" | "msg" | "raw" | "server");
     let condition = match (level, pattern, operator) {
         (Some(level), ..) => format!("level {operator} {}", level.as_str()),
         (_, Some(pattern), "==") => format!("text({subject}) matches {}", quoted(&format!("(?i){pattern}"))),
