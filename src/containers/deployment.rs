@@ -411,6 +411,11 @@ impl Deployment {
         if self.replica.is_some() { self.scoped_name() } else { self.id.clone() }
     }
 
+    /// Whether all lines under its name since its start are its own, unlike those of a workload or a stand-in.
+    pub fn is_single_container(&self) -> bool {
+        self.replica.is_none() && !self.is_stand_in()
+    }
+
     /// See [`compose::short_name`].
     pub fn service_name(&self) -> Option<&str> {
         compose::short_name(&self.name, &self.labels)

@@ -49,6 +49,8 @@ pub struct RecentEvents {
     pub was_signalled: bool,
     /// The time of the current run's last signal, until a stop event confirms it.
     pub last_signal: Option<Nanos>,
+    /// The engine has dropped the events before this time, of all containers, to make room for newer ones.
+    pub forgotten_before: Option<Nanos>,
 }
 
 impl RecentEvents {

@@ -32,6 +32,9 @@ pub const MAX_CONCURRENCY: usize = 256;
 /// Age of the oldest requested event. Old events show whether a container was stopped by request.
 pub const EVENT_HISTORY: Nanos = 7 * DAY;
 
+/// Docker retains 256 events, including those of networks and volumes. A shorter history begins at the engine's start.
+const FULL_HISTORY: usize = 128;
+
 /// Timeout for reading past events. The stream stays open if the local clock is ahead of the engine's.
 const EVENTS_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -171,10 +174,10 @@ impl StatusCollector {
         let names = managed_groups(&listed);
         let groups = join_all(names.iter().map(async |name| self.read_group(name, &mut None).await));
         let measured = stream::iter(listed).map(|one| self.measure(one, probes, sizes));
-        let ((), groups, measured) =
+        let (forgotten_before, groups, measured) =
             tokio::join!(history, groups, measured.buffered(MAX_CONCURRENCY).collect::<Vec<_>>());
         let to_status = |(one, run, at): (Deployment, RunMeasurements, Nanos)| {
-            let events = events.remove(&one.id).unwrap_or_default();
+            let events = RecentEvents { forgotten_before, ..events.remove(&one.id).unwrap_or_default() };
             let group = groups.iter().flatten().find(|group| one.group() == Some(&group.name)).cloned();
             DeploymentStatus { group, ..DeploymentStatus::new(one, run, events, at) }
         };
@@ -239,12 +242,16 @@ impl StatusCollector {
         Some(listed.to_stand_in().unwrap_or(listed))
     }
 
-    /// Passes the engine's events of the last `period` to `add`, oldest first. A failure is logged.
-    pub async fn read_events(&self, period: Nanos, mut add: impl FnMut(&ContainerEvent)) {
+    /// Passes the engine's events of the last `period` to `add`, oldest first. A failure is logged. Returns
+    /// [`RecentEvents::forgotten_before`].
+    pub async fn read_events(&self, period: Nanos, mut add: impl FnMut(&ContainerEvent)) -> Option<Nanos> {
+        let (mut oldest, mut count) = (None, 0);
         let read = async {
             let now = self.now();
             let mut events = self.backend.events(Some(now.saturating_sub(period)), Some(now)).await?;
             while let Some(event) = events.try_next().await? {
+                oldest = oldest.or(event.time);
+                count += 1;
                 add(&event);
             }
             Ok::<_, ClientError>(())
@@ -252,5 +259,6 @@ impl StatusCollector {
         if let Ok(Err(cause)) = tokio::time::timeout(EVENTS_TIMEOUT, read).await {
             tracing::warn!(%cause, "cannot get recent events from the container engine");
         }
+        oldest.filter(|_| count >= FULL_HISTORY)
     }
 }

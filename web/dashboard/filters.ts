@@ -85,7 +85,7 @@ export function showFilters(view: View, session: Session, signal: AbortSignal): 
     select.onchange = () => go({ [by]: select.value, line: undefined });
     select.classList.toggle("active", chosen !== "");
     watchFleet(signal, ({ rows }) => {
-      const values = new Set(rows.map((row) => row[by]));
+      const values = new Set(rows.filter((row) => row.is_server || row[by]).map((row) => row[by]));
       const names = [...new Set([...values, chosen])].filter(Boolean).sort();
       update(select, new Option(`All ${by}s`, ""), ...names.map((name) => new Option(name, name)));
       if (select.value !== chosen) select.value = chosen;

@@ -1,5 +1,6 @@
 // The fleet, as of the stream's latest event.
 
+import { nameListed, shortName } from "../shared/names";
 import { setClock } from "./clock";
 import type { FleetEvent, Line, Row } from "./protocol";
 import type { Key } from "./requests";
@@ -14,6 +15,7 @@ let fleet: Fleet | undefined;
 
 export function applyFleetEvent(event: FleetEvent): void {
   const rows = new Map([...(fleet?.rows ?? []), ...event.rows].map((row) => [row.key, row]));
+  for (const row of event.rows) nameListed(row.key, row.name);
   order = event.order ?? order;
   fleet = { ...event, rows: order.flatMap((key) => rows.get(key) ?? []) };
   setClock(event.now, event.utc_offset);
@@ -33,9 +35,9 @@ export function serverOf({ server, container }: Line): Key {
   return (rows?.length === 1 && rows[0]?.key) || server;
 }
 
-/** The short name of a listed server, with its host if the key has one. */
+/** The short name of a server, with its host if the key has one. */
 export function nameOf(key: Key): string {
-  const name = fleet?.rows.find((row) => row.key === key)?.name ?? key;
+  const name = shortName(key);
   return name.includes("@") ? name : [name, ...key.split("@").slice(1)].join("@");
 }
 

@@ -14,6 +14,9 @@ import { loading, withAttributes } from "./widgets";
 /** The servers that have lines, for the latest range, team and host. */
 let logged = { scope: "", servers: [] as Key[] };
 
+/** The containers of a template are one server, as in a report. A key keeps its namespace. */
+const choiceOf = ({ key, template }: Row): Key => (template ? key.slice(0, key.indexOf("/") + 1) + template : key);
+
 function closeOnLeaving(picker: HTMLDetailsElement, signal: AbortSignal): void {
   picker.onkeydown = ({ key }) => {
     if (key !== "Escape") return;
@@ -37,8 +40,9 @@ export function showPicker(view: View, session: Session, signal: AbortSignal): (
   if (logged.scope !== JSON.stringify(query)) logged = { scope: JSON.stringify(query), servers: [] };
 
   function draw(): void {
-    const listed = rows.filter((row) => row.is_server && isInScope(row, view)).map((row) => row.key);
-    const names = new Set(listed.map((key) => key.split("@")[0]));
+    const servers = rows.filter((row) => row.is_server && isInScope(row, view));
+    const listed = servers.map(choiceOf);
+    const names = new Set(servers.flatMap((row) => [row.key.split("@")[0], choiceOf(row)]));
     const removed = new Set(logged.servers.filter((name) => !names.has(name)));
     const choice = (key: Key) => {
       const box = withAttributes(el("input"), { type: "checkbox", value: key });

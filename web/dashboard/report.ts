@@ -6,6 +6,7 @@ import { byId, el, empty, fill, heading } from "../shared/dom";
 import { callCoverage, facts, warnings } from "../shared/extent";
 import * as format from "../shared/format";
 import { showComparison, showErrors, showEvents } from "../shared/lists";
+import { shortName } from "../shared/names";
 import { search } from "../shared/search";
 import { select } from "../shared/selection";
 import { DEFAULT_ORDER, showTools } from "../shared/tools";
@@ -50,7 +51,7 @@ function showDeployments({ deployments }: Report): void {
   const rows = deployments
     .slice(0, MAX_DEPLOYMENTS)
     .map(({ deployment, records, calls, errors }) => [
-      link(hrefWithFilters({ view: "server", server: [deployment] }), "", deployment),
+      link(hrefWithFilters({ view: "server", server: [deployment] }), "", shortName(deployment)),
       ...[records, calls, errors].map(format.count),
     ]);
   const note =

@@ -5,6 +5,7 @@ import { button, el, fill } from "../shared/dom";
 import { callCoverage, facts, warnings } from "../shared/extent";
 import { mainFinding } from "../shared/finding";
 import * as format from "../shared/format";
+import { shortName } from "../shared/names";
 import type { Filter } from "../shared/selection";
 import { zone } from "../shared/zone";
 import { analysis, period, report, servers, title } from "./embedded";
@@ -15,7 +16,7 @@ function redeploy(): string {
   const change = changes.find((row) => row.server === onset.server && row.timestamp === onset.redeploy);
   const images = change && format.imageChange(change);
   const delay = format.span(millis(onset.timestamp) - millis(onset.redeploy));
-  return `${delay} after the redeploy of ${onset.server}${images ? ` (${images.replaceAll(" ", "\u00a0")})` : ""}. `;
+  return `${delay} after the redeploy of ${shortName(onset.server)}${images ? ` (${images.replaceAll(" ", "\u00a0")})` : ""}. `;
 }
 
 export function showHeadline(apply: (filter: Filter) => void): void {
@@ -30,7 +31,7 @@ export function showHeadline(apply: (filter: Filter) => void): void {
         "p",
         "story",
         redeploy(),
-        button(`Show only ${onset.server}`, () => apply({ server: onset.server })),
+        button(`Show only ${shortName(onset.server)}`, () => apply({ server: onset.server })),
       ),
     ...warnings(analysis),
     facts(analysis, period ? `${format.range(period)} ${zone}` : "no times"),

@@ -5,6 +5,7 @@ import type { Range } from "../shared/data";
 import { byId } from "../shared/dom";
 import * as format from "../shared/format";
 import { showComparison, showErrors, showEvents } from "../shared/lists";
+import { shortName } from "../shared/names";
 import { search } from "../shared/search";
 import { select, wholeBuckets } from "../shared/selection";
 import { showTools } from "../shared/tools";
@@ -43,7 +44,7 @@ function show(change: Partial<View>): void {
   const { server, visible, query } = matches;
   byId("searchable").classList.toggle("active", query !== "");
   const scope = [
-    server ?? "all servers",
+    server === undefined ? "all servers" : shortName(server),
     visible && `${format.range(visible)} ${zone}`,
     query && `matching “${query}”`,
   ];
@@ -84,7 +85,7 @@ function applyTypedRange(whole: Range): void {
 }
 
 serverInput.append(new Option("All servers"));
-for (const server of servers) serverInput.append(new Option(server));
+for (const server of servers) serverInput.append(new Option(shortName(server)));
 serverInput.onchange = () => apply({ server: servers[serverInput.selectedIndex - 1] });
 byId("range").hidden = !period;
 byId("range").onchange = () => period && applyTypedRange(period);

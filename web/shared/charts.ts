@@ -4,6 +4,7 @@ import uPlot from "uplot";
 import { type CallCell, mayHaveFailed, millis, type Range } from "./data";
 import { button, byId, el, empty, fill, heading } from "./dom";
 import * as format from "./format";
+import { shortName } from "./names";
 import { Bins, contains, errorRate, percentiles, type Selection, total } from "./selection";
 import { instant, offsetAt, wallTime, zone } from "./zone";
 
@@ -288,7 +289,7 @@ export function showCharts(selection: Selection, choose: (range?: Range) => void
   const label = (text: string) => (changes.length + toolChanges.length <= MAX_LABELS ? text.trim() : undefined);
   const marks = [
     ...changes.map((change): Mark => {
-      const text = `${change.server} ${format.imageChange(change)}`;
+      const text = `${shortName(change.server)} ${format.imageChange(change)}`;
       return { at: millis(change.timestamp), colour: "redeploy", label: label(text) };
     }),
     ...toolChanges.map(

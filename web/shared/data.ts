@@ -1,5 +1,7 @@
 // The data of a report. src/bin/mcpp/analyze/report.rs documents the fields, and src/bin/mcpp/analyze/html.rs the series.
 
+import { nameLogged } from "./names";
+
 export interface Subject {
   server: string;
   tool?: string;
@@ -85,6 +87,7 @@ export interface PageData {
   title: string;
   report: Report;
   step_ms: number;
+  short_names: Record<string, string>;
   tool_series: CallCell[][];
   group_series: [bucket: number, count: number][][];
 }
@@ -105,7 +108,8 @@ export const subjectKey = ({ server, tool }: Subject) => JSON.stringify([server,
 export const groupKey = (group: ErrorGroup) => JSON.stringify([group.server, group.tool, group.pattern, group.frame]);
 
 /** Joins the report's rows with their series. */
-export function toAnalysis({ title, report, step_ms: step, tool_series, group_series }: PageData) {
+export function toAnalysis({ title, report, step_ms: step, short_names, tool_series, group_series }: PageData) {
+  nameLogged(short_names);
   const bucketStart = (timestamp: string) => Math.floor(millis(timestamp) / step) * step;
   const newKeys = new Set(report.compare?.new?.map(groupKey));
   return {

@@ -3,6 +3,7 @@
 import type { Analysis } from "./data";
 import { type Child, el } from "./dom";
 import * as format from "./format";
+import { shortName } from "./names";
 
 const NAMED_SERVERS = 5;
 const NAMED_PROBLEMS = 10;
@@ -13,7 +14,7 @@ export function callCoverage({ report, servers }: Analysis): HTMLElement {
   const known = `Tool calls are visible on ${format.count(visible.size)} of ${format.plural(servers.length, "server")}`;
   if (unknown.length === 0) return el("p", "coverage", `${known}.`);
   const others = unknown.length > NAMED_SERVERS ? ` and ${format.count(unknown.length - NAMED_SERVERS)} more` : "";
-  const names = `${known}, and unknown on ${unknown.slice(0, NAMED_SERVERS).join(", ")}${others}. `;
+  const names = `${known}, and unknown on ${unknown.slice(0, NAMED_SERVERS).map(shortName).join(", ")}${others}. `;
   return el("p", "coverage", names, el("code", "", "mcpp doctor"), " shows how to add them.");
 }
 

@@ -1,6 +1,7 @@
 // Counts, durations and times as people read them. The rules are those of src/base/text/human/quantities.rs.
 
 import { type Change, millis, type Range, type Subject } from "./data";
+import { shortName } from "./names";
 import { instant, instants, offsetAt, wallTime } from "./zone";
 
 export const [SECOND, MINUTE, HOUR, DAY] = [1e3, 60e3, 3600e3, 86400e3];
@@ -11,7 +12,7 @@ const short = (value: number) => String(Number(value.toFixed(value >= 9.95 ? 0 :
 
 export const count = (value?: number) => (value === undefined ? UNKNOWN : grouped.format(value));
 export const plural = (value: number, noun: string) => `${count(value)} ${noun}${value === 1 ? "" : "s"}`;
-export const subject = ({ server, tool }: Subject) => (tool === undefined ? server : `${server}/${tool}`);
+export const subject = ({ server, tool }: Subject) => shortName(server) + (tool === undefined ? "" : `/${tool}`);
 
 export function percent(share?: number): string {
   if (share === undefined) return UNKNOWN;

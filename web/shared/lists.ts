@@ -13,6 +13,7 @@ import {
 } from "./data";
 import { badge, byId, type Child, el, empty, fill, heading, keyed, paged } from "./dom";
 import * as format from "./format";
+import { shortName } from "./names";
 import { type Matches, noMatch } from "./search";
 import { Bins, type Selection } from "./selection";
 import { zone } from "./zone";
@@ -116,7 +117,7 @@ export function showErrors(matches: Matches, action?: (group: Group) => HTMLElem
 
 function eventRow(lead: Child, event: ContainerEvent, text: string, period?: Range): HTMLElement[] {
   const detail = [text, event.cause && ": ", event.cause && el("code", "", event.cause)];
-  const cells = columns(lead, event.server, detail, format.time(event.timestamp, period));
+  const cells = columns(lead, shortName(event.server), detail, format.time(event.timestamp, period));
   return cells.map((cell) => Object.assign(cell, { title: event.deployment }));
 }
 

@@ -3,6 +3,7 @@
 import { type Figures, type Group, subjectKey, type Tool } from "./data";
 import { button, byId, el, empty, fill, heading, paged } from "./dom";
 import * as format from "./format";
+import { shortName } from "./names";
 import { type Matches, noMatch } from "./search";
 
 type Key = keyof Figures | "tool";
@@ -81,7 +82,7 @@ export function showTools(
   const row = (tool: Tool) => {
     const text = tool.tool ?? format.UNKNOWN;
     const label = hrefOf ? Object.assign(el("a", "", text), { href: hrefOf(tool) }) : text;
-    const name = el("th", "name", el("span", "", `${tool.server}/`), el("wbr"), label);
+    const name = el("th", "name", el("span", "", `${shortName(tool.server)}/`), el("wbr"), label);
     name.scope = "row";
     const figures = COLUMNS.map(([key, , show]) => {
       const value = tool[key];

@@ -9,6 +9,7 @@
 use std::sync::Arc;
 
 use super::batch_counts::BatchCounts;
+use super::compose::{self, compose_fields};
 use super::field::{Field, KNOWN, LABEL_PREFIX, RECORD_PREFIX};
 use super::file_lead::FileLead;
 use super::file_offset::FileOffset;
@@ -297,13 +298,26 @@ impl Batch {
         })
     }
 
-    /// Gives every row the namespace, pod and node of its partition, if that is a pod's log.
-    pub fn add_pod_fields(&mut self) {
-        let shared = &self.partition.origin;
-        let Some(shared) = shared.origin.pod().is_some().then(|| shared.clone()) else { return };
-        for (field, label) in pod_fields() {
-            if let Some(value) = shared.origin.label(label) {
+    /// Gives every row the namespace, pod and node of its partition's pod, or the project and service of its container.
+    pub fn add_origin_fields(&mut self) {
+        if self.partition.origin.origin.labels.is_empty() {
+            return;
+        }
+
+        let shared = self.partition.origin.clone();
+        let origin = &shared.origin;
+        let mut set = |field: Field, value: Option<&str>| {
+            if let Some(value) = value {
                 self.set_column(field, Column::All(Constant::Text(value.into())));
+            }
+        };
+        if origin.pod().is_some() {
+            for (field, label) in pod_fields() {
+                set(field, origin.label(label));
+            }
+        } else {
+            for (field, value) in compose_fields().into_iter().zip(compose::field_values(&origin.labels)) {
+                set(field, value);
             }
         }
     }

@@ -1,7 +1,27 @@
-//! The project and the service in the labels of a container that Compose has created.
+//! The project and the service of a container that Compose has created: in its labels, and in its events.
+
+use std::sync::LazyLock;
+
+use super::Field;
+
+/// The field with the project of an event's container. Logs often have a `project` and a `service` of their own.
+pub const PROJECT_FIELD: &str = "compose_project";
+/// The field with the service of an event's container.
+pub const SERVICE_FIELD: &str = "compose_service";
 
 const PROJECT_LABEL: &str = "com.docker.compose.project";
 const SERVICE_LABEL: &str = "com.docker.compose.service";
+
+/// [`PROJECT_FIELD`] and [`SERVICE_FIELD`], interned.
+pub fn compose_fields() -> [Field; 2] {
+    static FIELDS: LazyLock<[Field; 2]> = LazyLock::new(|| [PROJECT_FIELD, SERVICE_FIELD].map(Field::named));
+    *FIELDS
+}
+
+/// The values of [`compose_fields`] for a container.
+pub fn field_values(labels: &[(String, String)]) -> [Option<&str>; 2] {
+    [project_of(labels), service_of(labels)]
+}
 
 fn first_label<'a>(labels: &'a [(String, String)], keys: [&str; 2]) -> Option<&'a str> {
     let (_, value) = keys.iter().find_map(|key| labels.iter().find(|(own, _)| own == key))?;

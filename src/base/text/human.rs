@@ -143,7 +143,8 @@ impl Human {
                 }
                 _ => (None, 0),
             };
-            let Some(value) = value.filter(|_| row.raw.contains(pair.key)) else {
+            let Some(value) = value.filter(|_| row.raw.contains(pair.key) && !key.starts_with(b"compose_"))
+            else {
                 self.write_field(batch, row, pair, "", out);
                 continue;
             };
@@ -240,7 +241,7 @@ impl Human {
         let (mut written, mut scratch) = (Vec::new(), Vec::new());
         let text = match (pair.value, batch.cell_value(pair.value)) {
             (_, Value::Missing | Value::Json(b"null")) => return,
-            _ if is_from_message(batch, row, pair) => return,
+            _ if is_from_message(batch, row, pair) || repeats_origin(batch, row, pair) => return,
             (Cell::Text(span), _) => batch.text.plain(span, &mut written),
             (_, value) => {
                 write_value(value, &mut written);
@@ -339,6 +340,19 @@ fn is_from_message(batch: &Batch, row: &Row, pair: &RecordField) -> bool {
         }
         _ => false,
     }
+}
+
+/// Whether a field of an export is the project or the service of its container, for which the line's name stands.
+fn repeats_origin(batch: &Batch, row: &Row, pair: &RecordField) -> bool {
+    let (key, labels) = (batch.text.stored(pair.key), &batch.origin(row).origin.labels);
+    let known = if key == compose::PROJECT_FIELD.as_bytes() {
+        compose::project_of(labels)
+    } else if key == compose::SERVICE_FIELD.as_bytes() {
+        compose::service_of(labels)
+    } else {
+        None
+    };
+    matches!((known, pair.value), (Some(known), Cell::Text(span)) if batch.text.stored(span) == known.as_bytes())
 }
 
 /// [`is_from_message`] for an export, which has all names in its line. Log formats supply those of ECS.

@@ -300,7 +300,7 @@ fn error_lines(batch: &Batch, rows: &[TimedRow]) -> Vec<ErrorLine> {
         };
         if lines.last().is_none_or(|next| next.time - time > ERROR_LINE_SPACING || weight > next.weight()) {
             let text = failure_reason::of_record(&Event { batch, index: timed.index });
-            lines.extend((!text.is_empty()).then_some(ErrorLine { has_level, time, text }));
+            lines.extend((!text.is_empty()).then(|| ErrorLine::new(has_level, time, text)));
         }
         if lines.len() == MAX_ERROR_LINES {
             break;

@@ -515,6 +515,9 @@ pub struct ErrorLine {
     pub time: Nanos,
     /// Its most informative line.
     pub text: String,
+    /// The time of the first such line, if the log has repeated it without a pause of [`ERROR_LINE_RETENTION`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub repeats_since: Option<Nanos>,
 }
 
 impl Ord for ErrorLine {
@@ -548,6 +551,16 @@ impl LineWeight {
 }
 
 impl ErrorLine {
+    /// Creates a line that repeats no other.
+    pub fn new(has_level: bool, time: Nanos, text: String) -> ErrorLine {
+        ErrorLine { has_level, time, text, repeats_since: None }
+    }
+
+    /// The time of the first line that it repeats, or else its own.
+    pub fn first_time(&self) -> Nanos {
+        self.repeats_since.unwrap_or(self.time)
+    }
+
     /// How much it says about an exit.
     pub fn weight(&self) -> LineWeight {
         if self.has_level { LineWeight::Error } else { LineWeight::of_plain(&self.text) }
@@ -625,7 +638,15 @@ impl Merge for LogState {
         self.refused.merge(later.refused);
         self.error_lines.extend(later.error_lines);
         self.error_lines.sort_by_key(|line| line.time);
-        self.error_lines.dedup();
+        self.error_lines.dedup_by(|next, line| (next.time, &next.text) == (line.time, &line.text));
+        for at in 1..self.error_lines.len() {
+            let (earlier, [line, ..]) = self.error_lines.split_at_mut(at) else { continue };
+            let mut recent =
+                earlier.iter().rev().take_while(|one| line.time - one.time <= ERROR_LINE_RETENTION);
+            if let Some(same) = recent.find(|one| one.text == line.text) {
+                line.repeats_since = Some(same.first_time().min(line.first_time()));
+            }
+        }
         self.error_lines.drain(..self.error_lines.len().saturating_sub(MAX_ERROR_LINES));
     }
 }

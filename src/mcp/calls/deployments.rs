@@ -85,6 +85,9 @@ pub struct ToolTotals {
     /// The end of the latest window with a success.
     #[serde(default)]
     pub last_success: Nanos,
+    /// The time of the latest error. It is the end of its window if the line's own is unknown.
+    #[serde(default)]
+    pub last_error_at: Option<Nanos>,
     /// The time and text of the latest failure, for display.
     #[serde(skip)]
     pub last_error: Option<(Nanos, String)>,
@@ -190,6 +193,10 @@ impl Deployments {
         totals.last_failure = totals.last_failure.max(if failures > 0 { end } else { 0 });
         totals.last_rejection = totals.last_rejection.max(if rejected > 0 { end } else { 0 });
         totals.last_success = totals.last_success.max(if counts.has_success() { end } else { 0 });
+        if counts.errors() > 0 {
+            let logged = counts.all_causes().map(|(_, cause)| cause.latest.0).max().filter(|_| rejected == 0);
+            totals.last_error_at = totals.last_error_at.max(Some(logged.unwrap_or(end)));
+        }
         if is_shown {
             let latest = counts.all_causes().map(|(_, cause)| &cause.latest).max();
             totals.last_error = totals.last_error.take().max(latest.cloned());
@@ -239,6 +246,7 @@ impl Deployments {
                 totals.last_failure -= by;
                 totals.last_rejection -= by;
                 totals.last_success -= by;
+                totals.last_error_at = totals.last_error_at.map(|time| time - by);
             }
         }
     }

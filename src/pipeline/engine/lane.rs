@@ -607,7 +607,7 @@ impl BatchInput {
     /// Prepares a batch for decoding `text`.
     fn start(self, batch: &mut Batch, partition: Arc<PartitionId>, text: Text) {
         batch.reset(partition, text);
-        batch.add_pod_fields();
+        batch.add_origin_fields();
         (batch.seeds[0], batch.offset, batch.read_at, batch.is_tapped) =
             (self.seed, self.offset, self.read_at, false);
         batch.lead = self.lead;

@@ -154,7 +154,7 @@ impl TrialRun<'_> {
     fn run(&mut self, text: Text, input: BatchInput) {
         let batch = &mut self.batch;
         batch.reset(batch.partition.clone(), text);
-        batch.add_pod_fields();
+        batch.add_origin_fields();
         (batch.offset, batch.read_at) = (input.offset, input.read_at);
         if !batch.text.buf().is_empty() {
             stage_runner::search(&self.plan.stages, batch);

@@ -34,7 +34,8 @@ use crate::pipeline::sources::shared::file_reader::{
 use crate::pipeline::sources::shared::lifecycle::report_gap;
 use crate::pipeline::sources::shared::path_patterns::{PathPatterns, longest, validate_line_limit};
 use crate::pipeline::sources::shared::{
-    RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, add_pod_fields, text_schema,
+    RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, add_compose_fields, add_pod_fields,
+    text_schema,
 };
 use lost_runs::RunNumbers;
 use metadata::ContainerInfo;
@@ -197,6 +198,7 @@ impl ContainerFiles {
 impl Source for ContainerFiles {
     fn schema(&self) -> Schema {
         let mut schema = text_schema(KIND.name);
+        add_compose_fields(&mut schema, KIND.name);
         if self.may_read_pods {
             add_pod_fields(&mut schema, KIND.name);
         }

@@ -36,7 +36,7 @@ use crate::containers::discovery::EngineChoice;
 use crate::containers::select::{LabelFilter, Selection};
 use crate::pipeline::sources::shared::path_patterns::{longest, validate_line_limit};
 use crate::pipeline::sources::shared::{
-    RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, text_schema,
+    RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender, add_compose_fields, text_schema,
 };
 
 /// Entry in the list of source kinds.
@@ -198,6 +198,7 @@ impl Source for Docker {
     fn schema(&self) -> Schema {
         let mut schema = text_schema("docker");
         schema.set_known(Field::ENGINE_TIME, Presence::Always, "docker");
+        add_compose_fields(&mut schema, "docker");
         if self.events {
             schema.set_known(Field::EVENT_KIND, Presence::Maybe, "docker");
             schema.set_known(Field::IMAGE, Presence::Maybe, "docker");

@@ -71,6 +71,13 @@ pub(crate) fn add_pod_fields(schema: &mut Schema, source: &str) {
     }
 }
 
+/// Declares the fields of a Compose container's events.
+pub(crate) fn add_compose_fields(schema: &mut Schema, source: &str) {
+    for field in crate::base::event::compose::compose_fields() {
+        schema.set(field, crate::base::event::FieldType::Text, Presence::Maybe, source);
+    }
+}
+
 /// The schema of unparsed lines that come from no file and no container.
 pub(crate) fn stream_schema(source: &str) -> Schema {
     let mut schema = text_schema(source);

@@ -15,7 +15,6 @@ use serde_json::Value;
 use super::{DynScan, Map, Stage, StageKind, UNKNOWN, filter};
 use crate::base::config::{Diags, Settings};
 use crate::base::event::field::FILE;
-use crate::base::event::pod::pod_fields;
 use crate::base::event::stage_state::downcast_state;
 use crate::base::event::{
     Batch, DynStageState, EventKey, Field, FieldDemand, FlushReason, NO_TIME, Nanos, Schema,
@@ -60,10 +59,9 @@ pub fn selects_whole_logs(condition: &Expr, input: &Schema) -> bool {
         [Field::DEPLOYMENT, Field::TEMPLATE, Field::CONTAINER, Field::IMAGE, Field::LABELS, Field::STREAM];
     // A parsed record may have its own field of such a name.
     let mut fields = condition.field_names().into_iter().map(|(name, _)| Field::named(name));
-    let is_of_pod = |field: Field| pod_fields().iter().any(|(own, _)| *own == field);
     !input.open
         && fields.all(|field| {
-            ORIGIN.contains(&field) || field.is_label() || is_of_pod(field) || field.name() == FILE
+            ORIGIN.contains(&field) || field.is_label() || field.is_from_labels() || field.name() == FILE
         })
 }
 

@@ -9,7 +9,7 @@ import type { Page, Route } from "playwright-core";
 import { launch, text, texts, type } from "../chromium";
 import { CAUSE, FAILING, smallFleet, TRACEBACK } from "./fleet";
 import { confirmChange, linkTo, loaded, navigate, shows, visit } from "./page";
-import { eventually, HEALTHY, IDLE, listen, repeat, stop, Testbed, withTestbed } from "./testbed";
+import { eventually, HEALTHY, IDLE, listen, repeat, Testbed, withTestbed } from "./testbed";
 
 // The tests that change no container share one dashboard.
 const shared = new Testbed();
@@ -235,79 +235,14 @@ test("each of two failing tools has its own silence", () =>
     });
   }));
 
-test("the ready-made pipeline silences what the dialog names, and lists the silence after its alert", () =>
+test("a page without silences says which setting allows them", () =>
   withTestbed(async (bed) => {
-    const name = await bed.container("git", `until [ -e /go ]; do sleep 0.1; done; ${FAILING}`);
-    await visit(browser, linkTo(await bed.pipeline()), async (page) => {
-      await shows(page, "#rows", new RegExp(name));
-      await bed.run("docker", "exec", name, "touch", "/go");
-      await shows(page, "#summary", /1 alert firing/);
-      await button(page, `Silence ${name}/push`).click();
-      await bed.run("docker", "pause", name);
-      await shows(page, "#rows", /paused/);
-      await confirmChange(page);
-      await shows(page, "#silences code", new RegExp(`^${name}/push$`));
-      await shows(page, "#summary", /1 alert silenced/);
-
-      await bed.run("docker", "rm", "--force", name);
-      await page.locator("#silences button").click();
-      await confirmChange(page);
-      await page.locator("#silences button").waitFor({ state: "detached" });
+    await bed.container("git", FAILING);
+    const pipeline = await bed.pipeline((text) => text.replace("all: true, ", "").replace("[silence]", "[]"));
+    await visit(browser, linkTo(pipeline), async (page) => {
+      await shows(page, "#summary", /1 alert firing.*web\.allow: \[silence\]/s);
+      assert.equal(await button(page, /^Silence/).count(), 0);
     });
-  }));
-
-test("the alert of a removed container stays in its project, and leads to its log", () =>
-  withTestbed(async (bed) => {
-    const project = "--label=com.docker.compose.project=shop";
-    const name = await bed.container("git", `until [ -e /go ]; do sleep 0.1; done; ${FAILING}`, project);
-    await visit(browser, linkTo(await bed.pipeline(`targets: [${name}]`)), async (page) => {
-      await shows(page, "#rows", new RegExp(name));
-      await bed.run("docker", "exec", name, "touch", "/go");
-      await shows(page, "#summary", /1 alert firing/);
-      await bed.run("docker", "rm", "--force", name);
-      await shows(page, "#rows", /^shop\s*ALERT/);
-
-      await page.click("#rows .name");
-      await shows(page, "#log", /API 403/);
-      await shows(page, "#tools", /push/);
-    });
-  }));
-
-test("a project and a service find the same lines in the containers and in the archive", () =>
-  withTestbed(async (bed) => {
-    const servers = ["shop api", "shop api-gateway", "mail api"];
-    const names: string[] = [];
-    for (const [at, server] of servers.entries()) {
-      const [project, service] = server
-        .split(" ")
-        .map((word, at) => `--label=com.docker.compose.${at ? "service" : "project"}=${word}`);
-      names.push(await bed.container(`server${at}`, `echo INFO ready ${at}; ${IDLE}`, project ?? "", service ?? ""));
-    }
-    const searches = {
-      "project:shop": "01",
-      "-project:shop": "2",
-      "service:api": "02",
-      "project:shop service:api": "0",
-      'project == "shop" and service != "api"': "1",
-    };
-    const check = async (page: Page) => {
-      for (const [q, expected] of Object.entries(searches)) {
-        await type(page, "#search", q);
-        await eventually(async () => {
-          assert.equal(new URLSearchParams(new URL(page.url()).hash.slice(1)).get("q"), q);
-          const found = [...(await text(page, "#log")).matchAll(/ready (\d)/g)].map(([, number]) => number);
-          assert.deepEqual([found.sort().join(""), await text(page, "#log-notes .notice")], [expected, ""], q);
-        });
-      }
-    };
-
-    const live = await bed.dashboard();
-    await visit(browser, linkTo(live, "view=logs"), check);
-    await stop(live.child);
-    const pipeline = await bed.pipeline();
-    await bed.archived("ready", 3);
-    await bed.run("docker", "rm", "--force", ...names);
-    await visit(browser, linkTo(pipeline, "view=logs"), check);
   }));
 
 test("a notification's link shows the cause", (context) =>

@@ -162,11 +162,10 @@ export class Testbed {
     return this.serve("dashboard", `--web=127.0.0.1:${await this.webPort()}`, `--label=${this.label}`, ...flags);
   }
 
-  /** Runs pipelines/web.yaml, by default with the label as its only selector. */
-  async pipeline(selector?: string): Promise<Dashboard> {
+  /** Runs the output of `mcpp init web`, by default with the label as its only selector. */
+  async pipeline(edit = (text: string) => text.replace("all: true, ", "")): Promise<Dashboard> {
     this.env.WEB_PORT = String(await this.webPort());
-    const text = readFileSync("../pipelines/web.yaml", "utf8").replace("all: true, ", "");
-    return this.serve("run", this.write("web.yaml", selector ? text.replace(/labels: \[.*?\]/, selector) : text));
+    return this.serve("run", this.write("web.yaml", edit(await this.run(binary(), "init", "web"))));
   }
 
   /** Waits until the archive has `count` lines with `text`. The hour's end may rotate it. */

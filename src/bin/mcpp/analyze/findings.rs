@@ -75,6 +75,7 @@ pub fn to_report(mut totals: Totals, mut earlier: Option<(&str, Totals)>) -> Rep
         last: period.map(|(_, last)| Timestamp(last)),
         outliers,
         step: totals.times.step(),
+        short_names: totals.short_names(),
         levels,
         deployments: deployment_rows(&totals),
         tools: tool_rows(&totals),

@@ -156,11 +156,7 @@ impl History {
             let buckets = lines.buckets();
             // If this bucket also has a line after the exit, its text is that one's, and explains nothing.
             let (_, line) = buckets[..buckets.partition_point(|(_, line)| line.span.first <= exit)].last()?;
-            Some(ErrorLine {
-                has_level: *kind > LineKind::Complaint,
-                time: line.span.last,
-                text: line.text.clone(),
-            })
+            Some(ErrorLine::new(*kind > LineKind::Complaint, line.span.last, line.text.clone()))
         };
         let lines = self.lines.iter().filter_map(last_before);
         lines.filter(|line| line.may_explain(previous, exit)).max().map(|line| line.text)

@@ -5,6 +5,8 @@
 //!
 //! `web/check --write` builds `html/page.html` from `web/report/`. `web/shared/data.ts` describes the same data.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 use serde_json::Number;
 
@@ -22,6 +24,7 @@ struct PageData<'a> {
     title: &'a str,
     report: &'a Report,
     step_ms: i64,
+    short_names: &'a BTreeMap<String, String>,
     /// In the order of `report.tools`.
     tool_series: Vec<Vec<CallCell>>,
     /// The number and count of each bucket, in the order of `report.error_groups`.
@@ -47,6 +50,7 @@ pub fn page_data<'a>(report: &'a Report, title: &'a str) -> impl Serialize + 'a 
         title,
         report,
         step_ms: step / MILLISECOND,
+        short_names: &report.short_names,
         tool_series: report.tools.iter().map(|tool| tool.series.iter().map(cell).collect()).collect(),
         group_series: (report.error_groups.iter())
             .map(|group| group.series.iter().map(|&(start, count)| (number(start), count)).collect())

@@ -92,6 +92,9 @@ pub struct Report {
     /// multiples.
     #[serde(skip)]
     pub step: Nanos,
+    /// What a page calls the containers of Compose.
+    #[serde(skip)]
+    pub short_names: BTreeMap<String, String>,
 }
 
 /// Which signals of tool calls a log shows.

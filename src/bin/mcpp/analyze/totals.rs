@@ -4,6 +4,7 @@
 //!   evidence for causes and the starts in a client's log follow the order of their log.
 //! * All series share one bucket length: the shortest that keeps them within their limits.
 
+use std::collections::BTreeMap;
 use std::hash::BuildHasher;
 
 use rustc_hash::{FxBuildHasher, FxHashMap};
@@ -13,6 +14,7 @@ use super::client_starts::ClientStarts;
 use super::error_text::to_example;
 use super::history::{History, LineKind};
 use super::timeline::{TimeSpan, Timeline, longer_step};
+use mcpp::base::event::compose;
 use mcpp::base::event::pod::scoped_name;
 use mcpp::base::event::{Nanos, SECOND};
 use mcpp::base::metrics::Percentiles;
@@ -83,6 +85,8 @@ pub(super) struct Server {
     /// Its namespace in Kubernetes, until that is [part of its name](Totals::qualify_names).
     namespace: Option<String>,
     pub(super) name: String,
+    /// See [`compose::short_name`].
+    pub(super) short_name: Option<String>,
     /// Whether the name is only that of its file.
     pub(super) is_file: bool,
     /// By name, which is empty if the log gives none.
@@ -218,6 +222,20 @@ impl Totals {
         }
     }
 
+    /// The short names that stand for one server only, by the server's name.
+    pub(super) fn short_names(&self) -> BTreeMap<String, String> {
+        let mut uses = FxHashMap::<&str, usize>::default();
+        for server in &self.servers {
+            *uses.entry(server.short_name.as_deref().unwrap_or(&server.name)).or_default() += 1;
+        }
+
+        let unique = |server: &Server| {
+            let short = server.short_name.as_deref().filter(|short| uses[short] == 1)?;
+            Some((server.name.clone(), short.to_owned()))
+        };
+        self.servers.iter().filter_map(unique).collect()
+    }
+
     /// The number of records.
     pub(super) fn records(&self) -> u64 {
         self.deployments.iter().flat_map(|deployment| deployment.levels).sum()
@@ -308,6 +326,11 @@ impl Totals {
             self.deployments.len() - 1
         });
         let deployment = &mut self.deployments[at];
+        // The older lines of a container may lack its labels.
+        let short_name = &mut self.servers[deployment.server].short_name;
+        if short_name.is_none() {
+            *short_name = compose::short_name(server, &origin.labels).map(str::to_owned);
+        }
         deployment.levels.iter_mut().zip(facts.levels).for_each(|(sum, count)| *sum += count);
         deployment.evidence.merge(facts.evidence);
         self.sizes.containers += usize::from(deployment.history.add_records(origin, facts.span));

@@ -175,6 +175,7 @@ async fn to_scope(args: &DashboardArgs, config: &AlertsConfig) -> Result<FleetSc
     Ok(FleetScope {
         engines: engines.collect(),
         selections: vec![view.selection],
+        pipeline: None,
         notice: view.probed.as_ref().and(view.notice),
         probed: view.probed,
         stages: SharedStages::default(),

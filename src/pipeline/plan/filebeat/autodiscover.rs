@@ -10,7 +10,7 @@ use crate::base::event::pod::ANNOTATION_PREFIX;
 
 use super::condition::Predicate;
 use super::fields::{FieldSet, reference};
-use super::inputs::{Discovery, FilebeatInput, cluster_settings, drop_pod_fields};
+use super::inputs::{Discovery, FilebeatInput, cluster_settings, drop_compose_fields, drop_pod_fields};
 use super::modules;
 use super::setting::Setting;
 use super::stage_list::StageList;
@@ -125,7 +125,10 @@ impl<'a> Provider<'a> {
             (out.fields.is_open, out.fields.has_json) = (true, true);
         }
         let mut out = StageList::default();
-        out.stages.extend((self.discovery == Discovery::Kubernetes).then(drop_pod_fields));
+        out.stages.push(match self.discovery {
+            Discovery::Docker => drop_compose_fields(),
+            Discovery::Kubernetes => drop_pod_fields(),
+        });
         out.push("enrich", map([("image", flag(true))]));
         out.filter(any_of(&arms), self.section);
         let selected = select(arms);

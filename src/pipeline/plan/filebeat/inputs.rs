@@ -2,6 +2,7 @@
 
 use crate::base::config::document::Node;
 use crate::base::config::pipeline_file::is_name_char;
+use crate::base::event::compose::{PROJECT_FIELD, SERVICE_FIELD};
 use crate::base::event::is_container_id;
 use crate::base::event::pod::POD_FIELDS;
 use crate::base::lexer::encoding::TextEncoding;
@@ -145,6 +146,9 @@ impl<'a> FilebeatInput<'a> {
             paths.iter().flat_map(|paths| paths.as_array()).flatten().filter_map(|path| path.as_str());
         if !paths.all(is_docker_path) {
             out.stages.insert(0, drop_pod_fields());
+        }
+        if self.kind == "container_files" {
+            out.stages.insert(0, drop_compose_fields());
         }
         shared.fields.merge(out.fields);
         self.section.locate(map([(self.kind, map(self.settings(root))), ("stages", list(out.stages))]))
@@ -376,6 +380,11 @@ pub(super) fn cluster_settings(options: &Setting) -> SourceSettings {
     }
     let node = options.text_node_at("node").or_else(|| options.text_node_at("host"));
     vec![("node", node), ("kubeconfig", options.text_node_at("kube_config"))]
+}
+
+/// Removes the fields that mcpp gives a Compose container's events, which Filebeat has among the labels.
+pub(super) fn drop_compose_fields() -> Node {
+    map([("drop", list([PROJECT_FIELD, SERVICE_FIELD].map(text)))])
 }
 
 /// Removes the fields that mcpp gives a pod's events, which Filebeat has below `kubernetes`.

@@ -1,8 +1,8 @@
-//! The facts that the lines of a dashboard's history have beyond an export's: the engine, the team, the Compose service and a call's outcome.
+//! The facts that the lines of a dashboard's history have beyond an export's: the engine, the team and a call's outcome.
 
 use serde::{Deserialize, Serialize};
 
-use crate::base::event::compose::{project_of, service_of};
+use crate::base::event::compose::{compose_fields, project_of};
 use crate::base::event::{Event, Field, ServerId, Value};
 use crate::base::text::template::write_value;
 
@@ -19,11 +19,8 @@ pub struct ArchivedScope {
     /// The team of its deployment.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub team: String,
-    /// The Compose project of its container. It is written even if it is empty, because earlier releases have written none.
-    pub project: Option<String>,
-    /// The Compose service.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub service: String,
+    /// Whether the line has its container's Compose project and service, if there are any. Older lines do not.
+    pub tells_project: bool,
     /// `tool.end`, if it is a failure that another line counts.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub outcome: String,
@@ -46,11 +43,11 @@ impl ArchivedScope {
             }
             _ => String::new(),
         };
+        let [project, _] = compose_fields().map(|field| event.batch.value(event.index, field));
         ArchivedScope {
             engine: host,
             team: String::from_utf8_lossy(&team).into_owned(),
-            project: Some(project_of(&origin.labels).unwrap_or_default().to_owned()),
-            service: service_of(&origin.labels).unwrap_or_default().to_owned(),
+            tells_project: project_of(&origin.labels).is_none() || project != Value::Missing,
             outcome,
         }
     }

@@ -33,14 +33,14 @@ use crate::pipeline::skipping::field_need::FieldNeed;
 mod disconnect;
 mod klog_values;
 mod message;
-mod pod_fields;
+mod origin_labels;
 
 pub use message::{finish_record, level_from_prefix, level_of_fields};
 
 use message::{
     contains_ansi, is_open_ended, read_json_message, skip_empty_first_line, strip_ansi, trim_message,
 };
-use pod_fields::PodFields;
+use origin_labels::{PodFields, compose_labels};
 
 /// Capacity of the cross-batch cache of origins named in exported records.
 const MAX_CACHED_ORIGINS: usize = 4096;
@@ -412,7 +412,7 @@ impl RecordParser {
         Some(record.extra)
     }
 
-    /// Sets the origin that an exported record names by deployment, template and container, and for a pod by its fields.
+    /// Sets the origin that an exported record names by deployment, template and container. Its fields give the labels.
     fn set_origin(&mut self, batch: &mut Batch, row: &mut Row, from: [Span; 3]) {
         let text = &batch.text;
         if from.iter().all(|name| name.is_empty()) {
@@ -433,6 +433,7 @@ impl RecordParser {
         if self.origins.len() >= MAX_CACHED_ORIGINS {
             self.origins.clear();
         }
+        let fields = batch.record_fields(row);
         let shared = self.origins.entry(hash).or_insert_with(|| {
             let name = |span: Span| {
                 let mut plain = Vec::new();
@@ -441,6 +442,7 @@ impl RecordParser {
             };
             let [deployment, template, container] = from.map(name);
             let mut origin = Origin { deployment, template, container, ..Origin::default() };
+            origin.labels = compose_labels(text, fields).unwrap_or_default();
             pod.iter().for_each(|pod| pod.restore(&mut origin, name));
             SharedOrigin::new(origin)
         });

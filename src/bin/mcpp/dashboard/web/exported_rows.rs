@@ -1,8 +1,6 @@
 //! Gives the rows of an export the fields that they had before a sink wrote them.
 
-use std::sync::Arc;
-
-use mcpp::base::event::{Batch, Cell, EventId, Field, RecordField, Row, Value, compose};
+use mcpp::base::event::{Batch, Cell, EventId, Field, RecordField, Row, Value};
 use mcpp::base::lexer::export_line::SEQUENCE_KEY;
 use mcpp::mcp::calls::tool_events::for_each_tool_event;
 use mcpp::pipeline::sinks::file::scope::{ArchivedScope, SCOPE_KEY};
@@ -13,28 +11,12 @@ pub(super) fn scope_of(batch: &Batch, row: &Row) -> Option<ArchivedScope> {
     serde_json::from_slice(text).ok()
 }
 
-/// Gives the containers of an archive's lines their Compose labels. Returns whether the lines say for each if it has any.
-pub(super) fn restore_projects(batch: &mut Batch) -> bool {
-    let mut last_rows = vec![None; batch.origins.len()];
-    for index in batch.alive() {
-        last_rows[usize::from(batch.rows[index].origin)] = Some(index);
-    }
-
-    let mut is_known = true;
-    for (at, index) in last_rows.into_iter().enumerate() {
-        let Some(index) = index else { continue };
-        match scope_of(batch, &batch.rows[index]).unwrap_or_default() {
-            ArchivedScope { project: None, .. } => is_known = false,
-            ArchivedScope { project: Some(project), service, .. } if !project.is_empty() => {
-                Arc::make_mut(&mut batch.origins[at])
-                    .origin
-                    .labels
-                    .extend(compose::to_labels(project, service));
-            }
-            _ => {}
-        }
-    }
-    is_known
+/// Whether an archive's lines have the Compose projects of their containers. The oldest line of each container decides.
+pub(super) fn tell_projects(batch: &Batch) -> bool {
+    let mut is_seen = vec![false; batch.origins.len()];
+    let rows = batch.alive().map(|index| &batch.rows[index]);
+    rows.filter(|row| !std::mem::replace(&mut is_seen[usize::from(row.origin)], true))
+        .all(|row| scope_of(batch, row).is_some_and(|scope| scope.tells_project))
 }
 
 /// Sets `tool.end` on the lines that end a call whose failure another line counts.

@@ -12,7 +12,7 @@ use super::params::{Cursor, Params};
 use super::problem::{ApiResult, to_body};
 use super::protocol::Histogram;
 use super::read_queue::{Stop, refresh_interval};
-use super::server_name::server_name;
+use super::server_name::report_name;
 use super::state::WebState;
 use crate::analyze::timeline::Timeline;
 use mcpp::base::event::{Batch, Event, SECOND};
@@ -60,7 +60,7 @@ impl LineCollector for LineCounts {
             let origin = usize::from(row.origin);
             if !is_named[origin] && self.servers.len() < MAX_SERVERS {
                 is_named[origin] = true;
-                self.servers.insert(server_name(&Event { batch, index }));
+                self.servers.insert(report_name(&Event { batch, index }));
             }
         }
     }

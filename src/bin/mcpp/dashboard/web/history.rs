@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::archive::Archive;
 use super::criteria::Criteria;
-use super::exported_rows::{remove_ids, restore_outcomes, restore_projects};
+use super::exported_rows::{remove_ids, restore_outcomes, tell_projects};
 use super::filter::LineFilter;
 use super::line::UNTIMED;
 use super::params::{Params, TimeRange};
@@ -167,7 +167,7 @@ impl History {
         source: Source,
     ) -> Result<History, Problem> {
         let mut fields = criteria.field_names();
-        omit_compose_fields(&mut fields, live, &source);
+        fields.retain(|name| compose_fields::field_of(name).is_none());
         let filter = Arc::new(LineFilter::new(live, params, criteria)?);
         let listed = live.fleet.entries.iter().filter_map(|entry| entry.deployment());
         let without_log = listed.filter(|one| one.keeps_no_log()).map(|one| one.id.clone()).collect();
@@ -182,10 +182,10 @@ impl History {
     }
 
     /// Also notes the fields of the search's terms that no record has. Returns whether there are such terms.
-    pub(super) fn watch_term_fields(&mut self, live: &LiveFleet) -> bool {
-        let mut fields = self.filter.criteria.search.term_fields();
-        omit_compose_fields(&mut fields, live, &self.source);
-        self.fields.extend_from_slice(&fields);
+    pub(super) fn watch_term_fields(&mut self) -> bool {
+        let fields = self.filter.criteria.search.term_fields();
+        let watched = fields.iter().map(|name| compose_fields::field_of(name).unwrap_or(name).to_owned());
+        self.fields.extend(watched);
         !fields.is_empty()
     }
 
@@ -291,14 +291,6 @@ impl History {
     }
 }
 
-/// Removes the names that containers answer for, because no record needs to have them.
-fn omit_compose_fields(fields: &mut Vec<String>, live: &LiveFleet, source: &Source) {
-    let mut listed = live.fleet.entries.iter().filter_map(|entry| entry.deployment());
-    if matches!(source, Source::Archive(_)) || listed.any(|one| one.project.is_some()) {
-        fields.retain(|name| compose_fields::label_of(name).is_none());
-    }
-}
-
 /// Lists the reachable engines that have selected lines, each narrowed to the named servers if possible.
 fn select_engines(
     live: &LiveFleet,
@@ -366,7 +358,7 @@ impl Map for SelectLines {
         remove(batch, rows);
         restore_outcomes(batch);
         let is_archive = matches!(self.source, Source::Archive(_));
-        if self.filter.criteria.search.asks_for_compose() && !restore_projects(batch) && is_archive {
+        if is_archive && self.filter.criteria.search.asks_for_compose() && !tell_projects(batch) {
             self.filter.has_missed_projects.store(true, Ordering::Relaxed);
         }
         remove_ids(batch, |batch, row| {

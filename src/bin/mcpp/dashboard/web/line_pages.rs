@@ -190,7 +190,7 @@ pub(super) async fn lines(state: &WebState, params: &Params) -> ApiResult {
     let shown = state.range(params, 0).unwrap_or(range.clone());
     let mut history = History::select(state, params, criteria).await?;
     let is_first_page = pivot.0 == Nanos::MAX;
-    let has_field_terms = is_first_page && history.watch_term_fields(&state.live());
+    let has_field_terms = is_first_page && history.watch_term_fields();
 
     let read = move |stop: &Stop| {
         let (page, mut notes) = read_page(&history, &request, &range, stop)?;

@@ -239,7 +239,13 @@ pub(super) fn to_row(live: &LiveFleet, entry: &FleetEntry) -> Row {
             .cloned(),
         since: entry.since.map(Timestamp),
         reasons: reasons(fleet, entry).into_iter().map(|(reason, _)| reason).collect(),
-        remark: age.map(|age| format!("last line {age} ago")).or_else(|| status_text::group(&server?.status)),
+        remark: match age {
+            Some(age) => Some(format!("last line {age} ago")),
+            None if entry.alert_subject().is_some() && entry.project.is_some() => {
+                Some("its container was removed".to_owned())
+            }
+            None => server.and_then(|server| status_text::group(&server.status)),
+        },
         cpu: server.and_then(|server| server.cpu()).map(human::percent),
         memory: server.and_then(|server| server.memory()).map(human::bytes),
         calls: entry.calls().and_then(|calls| calls.calls()),

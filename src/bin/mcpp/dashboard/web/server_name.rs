@@ -13,7 +13,16 @@ pub(super) fn unscoped_name<'a>(batch: &'a Batch, origin: &'a Origin) -> &'a str
 /// The name with its namespace in Kubernetes.
 pub(super) fn server_name(event: &Event<'_>) -> String {
     let origin = &event.batch.origin(event.row()).origin;
-    let name = unscoped_name(event.batch, origin);
+    scoped(origin, unscoped_name(event.batch, origin))
+}
+
+/// Like [`server_name`], but the deployments of a template share its name, as in a report.
+pub(super) fn report_name(event: &Event<'_>) -> String {
+    let origin = &event.batch.origin(event.row()).origin;
+    scoped(origin, origin.template.as_deref().unwrap_or_else(|| unscoped_name(event.batch, origin)))
+}
+
+fn scoped(origin: &Origin, name: &str) -> String {
     scoped_name(
         origin.pod().map(|[namespace, ..]| namespace),
         &name[..name.floor_char_boundary(MAX_LINE_BYTES)],

@@ -40,6 +40,8 @@ pub(crate) struct FiringAlert {
     /// The rule's name and the summary.
     pub(crate) text: String,
     pub(crate) is_silenced: bool,
+    /// The pipeline whose monitor has raised it.
+    pub(crate) pipeline: String,
     /// The ids of the containers that the monitor has polled on the alert's engine; `None` if it knows none.
     pub(crate) containers: Option<Arc<BTreeSet<String>>>,
 }
@@ -74,6 +76,13 @@ impl FiringAlert {
         !is_pod && self.containers.as_ref().is_none_or(|own| !is_comparable || ids.any(|id| own.contains(id)))
     }
 
+    /// Whether it is about a tool that began to fail before this container existed. The container's own log then decides.
+    pub(crate) fn predates(&self, one: &Deployment) -> bool {
+        self.alert.name() == Rule::ToolFailing.alert_name()
+            && one.is_single_container()
+            && Some(self.alert.starts_at) < one.created
+    }
+
     fn fits_team(&self, one: &DeploymentHealth) -> bool {
         self.alert.label("team").is_none_or(|team| one.team.is_empty() || one.team == team)
     }
@@ -92,6 +101,7 @@ impl FiringAlert {
         if !is_named
             || !self.fits_namespace(&one.id)
             || is_known
+            || self.predates(deployment)
             || deployment.state != ContainerState::Running
         {
             return None;
@@ -132,7 +142,7 @@ impl From<Alert> for FiringAlert {
     fn from(alert: Alert) -> FiringAlert {
         let (name, summary) = (alert.name(), alert.summary());
         let text = if summary.ends_with(name) { summary } else { format!("{name}: {summary}") };
-        FiringAlert { alert, text, is_silenced: false, containers: None }
+        FiringAlert { alert, text, is_silenced: false, pipeline: String::new(), containers: None }
     }
 }
 
@@ -179,7 +189,7 @@ pub(crate) fn read(data_dir: &Path, now: Nanos) -> Monitors {
                 polled.extend(engines.iter().map(|(name, ids)| (label(name), ids.clone())));
                 alerts.extend(one.firing.into_iter().map(|alert| {
                     let containers = engines.get(alert.label("engine").unwrap_or_default()).cloned();
-                    FiringAlert { containers, ..FiringAlert::from(alert) }
+                    FiringAlert { containers, pipeline: one.pipeline.clone(), ..FiringAlert::from(alert) }
                 }));
             }
             Ok(one) => {

@@ -129,7 +129,9 @@ impl FleetEntry {
         let name = match &self.container {
             Some(name) => self.service.id.with_name(name).scoped_name(),
             // No container's name has a space.
-            None if self.findings.is_empty() => format!("alert {}", self.name),
+            None if self.findings.is_empty() => {
+                format!("alert {}", self.alert_subject().unwrap_or(&self.name))
+            }
             None => String::new(),
         };
         (self.engine, name)
@@ -450,7 +452,8 @@ impl Fleet {
                 None => firing.subject() == Some(&entry.service.id.name),
             };
             let is_active = entry.deployment().is_some_and(|one| one.state.is_active());
-            (is_repeated || is_named).then_some((is_repeated, is_active))
+            let is_newer = entry.deployment().is_some_and(|one| firing.predates(one));
+            (is_repeated || is_named && !is_newer).then_some((is_repeated, is_active))
         };
         let name = firing.subject().unwrap_or(firing.alert.name());
         let is_own_row =
@@ -493,6 +496,16 @@ impl Fleet {
                 }
                 (None, None) => None,
             };
+            if entry.deployment().is_none() && entry.project.is_some() {
+                let subject = entry.container.as_deref().or(entry.alert_subject());
+                let old = previous
+                    .entries
+                    .iter()
+                    .find(|old| old.container.as_deref().or(old.alert_subject()) == subject);
+                if let Some(name) = old.and_then(|old| old.name.split('@').next()) {
+                    entry.name = name.to_owned();
+                }
+            }
             entry.since = entry.leading_alert().map(|alert| alert.starts_at).or(entry.since);
             let silence = |labels: &Labels| silences.iter().find(|silence| silence.mutes(labels, self.now));
             let labels = entry

@@ -95,9 +95,15 @@ impl Container<'_> {
 
     fn exit(&self) -> Finding {
         let (one, record) = (&self.status.deployment, self.record);
-        if self.is_stopped_by_request() {
+        if self.may_be_stopped_by_request() {
             let severity = if one.should_run || one.has_failed() { Severity::Halted } else { Severity::Idle };
-            return self.finding(Rule::Stopped, severity, "stopped by request");
+            let why = match one.exit_code {
+                Some(code) if !self.is_stopped_by_request() => {
+                    describe_exit(code, false) + "; the engine has forgotten whether by request"
+                }
+                _ => "stopped by request".to_owned(),
+            };
+            return self.finding(Rule::Stopped, severity, why);
         }
         let why = match one.exit_code {
             _ if let Some(error) = self.details.error.as_ref().filter(|_| !self.poll.omits_stops) => {
@@ -150,7 +156,8 @@ impl Container<'_> {
         }
         let series =
             self.record.crash_series.filter(|_| rule == Rule::CrashLoop && self.crashes().next().is_some());
-        let first = series.map(|(first, _)| first);
+        let logged = self.first_logged_crash().filter(|_| rule == Rule::CrashLoop);
+        let first = series.map(|(first, _)| first).into_iter().chain(logged).min();
         let (since, cause) = (first.or(self.details.finished), self.exit_causes(crashes));
         Some(Finding { since, cause, ..self.finding(rule, severity, why) })
     }
@@ -167,7 +174,7 @@ impl Container<'_> {
     }
 
     /// Whether its latest run has ended like that of a stdio server without an open stdin.
-    fn lacks_stdin(&self) -> bool {
+    pub(super) fn lacks_stdin(&self) -> bool {
         let one = &self.status.deployment;
         let is_looping = one.state == ContainerState::Restarting && self.has_failed_to_start();
         let is_server = is_looping || self.details.stdio_sign != StdioSign::Absent;
@@ -295,6 +302,11 @@ impl Container<'_> {
         let (activity, start) = (self.activity?, self.now - limits.tool_window);
         let counts = activity.calls_after(start).counts;
         let (calls, errors) = (counts.calls, counts.errors());
+        let mut failing = activity.totals.values().filter(|tool| tool.errors > 0 && tool.last_seen > start);
+        if failing.all(|tool| self.is_blameless_for(tool)) {
+            return None;
+        }
+
         // The logged calls are then those of other tools.
         let lacks_calls =
             activity.totals.values().any(|tool| tool.calls == 0 && tool.errors > 0 && tool.last_seen > start);

@@ -19,7 +19,7 @@ use mcpp::containers::select::Selection;
 use mcpp::containers::status_collector::DeploymentStatus;
 use mcpp::mcp::calls::causes::top_causes;
 use mcpp::mcp::calls::counts::{ErrorLine, MAX_STDERR_AGE, Merge as _, Service};
-use mcpp::mcp::calls::deployments::{DeploymentActivity, RecentCalls};
+use mcpp::mcp::calls::deployments::{DeploymentActivity, RecentCalls, ToolTotals};
 use mcpp::mcp::client::McpError;
 
 /// Exits and restarts remembered per container.
@@ -52,6 +52,8 @@ pub enum ExitCause {
     Spontaneous,
     /// The container engine was asked to stop it.
     Requested,
+    /// It has ended as a stop would end it, and the engine has dropped the events of that time.
+    Forgotten,
 }
 
 /// The remembered facts about one container.
@@ -73,6 +75,8 @@ pub struct ContainerRecord {
     restarts: Vec<Nanos>,
     /// Start of the run that `exit_cause` describes.
     run: Option<Nanos>,
+    /// The latest end that a poll has shown.
+    end: Option<Nanos>,
     /// The engine's restart count, and when it was polled.
     restart_count: Option<(u64, Nanos)>,
     has_run: bool,
@@ -197,6 +201,12 @@ impl ContainerRecord {
         // Only a request keeps the engine from applying the restart policy.
         let defies_policy = one.should_run && one.state == ContainerState::Exited && details.error.is_none();
         let is_recent = events.exits.last().is_none_or(|end| status.at - end < MAX_EXIT_AGE);
+        // An end that was judged with the events at hand keeps its verdict.
+        let is_new_end = std::mem::replace(&mut self.end, details.finished) != details.finished;
+        let is_forgotten = is_new_end
+            && !self.has_missed_polls
+            && one.state == ContainerState::Exited
+            && details.finished.is_some_and(|end| Some(end) < events.forgotten_before);
         self.exit_cause = match (self.exit_cause, events.ended) {
             // A restart has stopped the container and failed to start it. The monitor repeats only its own.
             _ if self.budget.used > 0 && !one.state.is_active() && details.error.is_some() => {
@@ -217,6 +227,9 @@ impl ContainerRecord {
             // For Podman a reboot explains it too.
             (ExitCause::Unknown, false) if !omits_stops && may_be_stop && defies_policy => {
                 ExitCause::Requested
+            }
+            (ExitCause::Unknown, false) if may_be_stop && is_forgotten && one.replica.is_none() => {
+                ExitCause::Forgotten
             }
             (known, _) => known,
         };
@@ -389,6 +402,20 @@ impl Container<'_> {
     /// Whether it has ended by request.
     pub fn is_stopped_by_request(&self) -> bool {
         self.record.exit_cause == ExitCause::Requested && !self.status.deployment.state.is_active()
+    }
+
+    /// Whether it has ended by request, or nothing speaks against that any more.
+    pub fn may_be_stopped_by_request(&self) -> bool {
+        self.is_stopped_by_request() || self.has_forgotten_stop()
+    }
+
+    /// Whether it has replaced a container of its name in which a tool has failed, and has no such failure itself.
+    pub(super) fn is_blameless_for(&self, tool: &ToolTotals) -> bool {
+        let (one, restarts) = (&self.status.deployment, self.details.restarts.unwrap_or(0));
+        // Compose creates a container while its predecessor still runs.
+        let is_first_run = restarts == 0 && self.details.finished.is_none();
+        let first_start = if is_first_run { self.details.started } else { one.created };
+        one.is_single_container() && tool.last_error_at.is_some() && tool.last_error_at < first_start
     }
 
     /// Whether the targets list it by name.

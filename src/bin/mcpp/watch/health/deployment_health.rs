@@ -73,7 +73,11 @@ impl<'a> Facts<'a> {
         let assess = |container: Container<'a>| {
             let contributes = |finding: &&Finding| {
                 let own = container.activity.filter(|_| container.is_running());
-                own.is_some_and(|own| self.contributes(own, finding))
+                let tool = own.zip(finding.tool()).and_then(|(own, tool)| own.totals.get(tool));
+                let is_inherited = finding.rule == Rule::ToolFailing
+                    && finding.since < container.status.deployment.created
+                    && tool.is_some_and(|tool| container.is_blameless_for(tool));
+                !is_inherited && own.is_some_and(|own| self.contributes(own, finding))
             };
             let mut findings = container.findings();
             findings.extend(container.group_finding());

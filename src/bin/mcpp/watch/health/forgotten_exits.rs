@@ -2,10 +2,10 @@
 //!
 //! The restart count shows that they exist. The engine's pause before a restart, and the log, show whether they are recent.
 
-use super::containers::Container;
+use super::containers::{Container, ExitCause};
 use mcpp::base::event::{Nanos, SECOND};
 use mcpp::mcp::calls::causes::cause_key;
-use mcpp::mcp::calls::counts::ErrorLine;
+use mcpp::mcp::calls::counts::{ErrorLine, LineWeight};
 
 /// An error that a server has survived for longer was not fatal.
 const MAX_TIME_TO_EXIT: Nanos = 3 * SECOND;
@@ -18,14 +18,31 @@ impl Container<'_> {
         self.replica().is_none() && !self.poll.omits_stops
     }
 
+    /// Whether only the forgotten events could tell its end from a stop by request.
+    pub(super) fn has_forgotten_stop(&self) -> bool {
+        // The other codes stand for a signal, which no error explains.
+        let has_given_up = self.status.deployment.exit_code == Some(0)
+            && self.fatal_error().is_some_and(|line| line.weight() > LineWeight::Plain);
+        self.record.exit_cause == ExitCause::Forgotten && !has_given_up && !self.lacks_stdin()
+    }
+
+    /// When the log first had the error that keeps ending its runs, if the engine has forgotten the first of those.
+    pub(super) fn first_logged_crash(&self) -> Option<Nanos> {
+        let fatal = self.fatal_error().filter(|_| self.has_forgotten_restarts())?;
+        Some(fatal.first_time()).max(self.status.deployment.created)
+    }
+
     /// Whether the engine has counted restarts that its events omit, and that may be in the restart window.
     pub(super) fn has_undated_restarts(&self) -> bool {
         let start = self.restart_window_start();
+        self.has_forgotten_restarts() && self.status.events.exits.first().is_none_or(|first| *first >= start)
+    }
+
+    fn has_forgotten_restarts(&self) -> bool {
         let events = &self.status.events;
-        let reach_back = events.exits.first().is_some_and(|first| *first < start);
         // Docker counts a restart before its pause.
         let dated = events.crashes.len() as u64 + u64::from(events.ended);
-        self.replica().is_none() && !reach_back && self.details.restarts > Some(dated)
+        self.replica().is_none() && self.details.restarts > Some(dated)
     }
 
     /// Whether Docker has delayed the current run, because the earlier ones were short.

@@ -201,6 +201,7 @@ mod tests {
             has_level: text.starts_with("ERROR "),
             time: NOW - age.parse::<Nanos>().unwrap() * SECOND,
             text: text.trim_start_matches("ERROR ").to_owned(),
+            repeats_since: None,
         });
         let mut counts = LogCounts::default();
         counts.states.entry("web".into()).or_default().error_lines = lines.collect();

@@ -13,7 +13,11 @@ const MAX_REMOVED: usize = 1024;
 
 /// The events of one subscription by container id.
 #[derive(Default)]
-pub(super) struct EventLog(HashMap<String, LoggedContainer>);
+pub(super) struct EventLog {
+    containers: HashMap<String, LoggedContainer>,
+    /// See [`RecentEvents::forgotten_before`].
+    pub(super) forgotten_before: Option<Nanos>,
+}
 
 #[derive(Default)]
 struct LoggedContainer {
@@ -27,33 +31,34 @@ impl EventLog {
     pub(super) fn add(&mut self, event: &ContainerEvent, now: Nanos) {
         let time = event.time.unwrap_or(now);
         if event.action == ContainerAction::Destroy && time < now - REMOVED_RETENTION {
-            self.0.remove(&event.id);
+            self.containers.remove(&event.id);
             return;
         }
-        let own = self.0.entry(event.id.clone()).or_default();
+        let own = self.containers.entry(event.id.clone()).or_default();
         own.seen_at = time;
         own.events.add(event);
     }
 
     pub(super) fn forget(&mut self, id: &str) {
-        self.0.remove(id);
+        self.containers.remove(id);
     }
 
-    pub(super) fn get(&self, id: &str) -> Option<&RecentEvents> {
-        Some(&self.0.get(id)?.events)
+    pub(super) fn get(&self, id: &str) -> RecentEvents {
+        let own = self.containers.get(id).map(|own| own.events.clone()).unwrap_or_default();
+        RecentEvents { forgotten_before: self.forgotten_before, ..own }
     }
 
     /// Applies a container list, and returns the events of the containers that have exited and are not in it.
     pub(super) fn removed(&mut self, listed: &HashSet<String>, now: Nanos) -> HashMap<String, RecentEvents> {
         let mut unlisted = Vec::new();
-        for (id, own) in &mut self.0 {
+        for (id, own) in &mut self.containers {
             if listed.contains(id) { own.seen_at = now } else { unlisted.push(own.seen_at) }
         }
         unlisted.shared_sort();
         let surplus = unlisted.len().checked_sub(MAX_REMOVED).map(|at| unlisted[at]);
         let oldest = surplus.unwrap_or(Nanos::MIN).max(now - REMOVED_RETENTION);
-        self.0.retain(|id, own| own.seen_at >= oldest || listed.contains(id));
-        let removed = self.0.iter().filter(|(id, own)| own.events.ended && !listed.contains(*id));
+        self.containers.retain(|id, own| own.seen_at >= oldest || listed.contains(id));
+        let removed = self.containers.iter().filter(|(id, own)| own.events.ended && !listed.contains(*id));
         removed.map(|(id, own)| (id.clone(), own.events.clone())).collect()
     }
 }

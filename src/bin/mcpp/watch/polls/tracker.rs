@@ -194,7 +194,7 @@ impl ContainerTracker {
             last = last.max(event.time.unwrap_or(last));
             self.add_event(event);
         };
-        engine.read_events(EVENT_HISTORY, add).await;
+        self.events.forgotten_before = engine.read_events(EVENT_HISTORY, add).await;
         // An engine may withhold the response until its first event, which must not delay the poll.
         let events = stream::once(async move { engine.backend.events(Some(last), None).await }).try_flatten();
         let is_new =
@@ -277,7 +277,7 @@ impl ContainerTracker {
                 known.deployment = Arc::new(one);
             }
             for (id, known) in &mut state.containers {
-                known.events = self.events.get(id).cloned().unwrap_or_default();
+                known.events = self.events.get(id);
             }
             state.removed = self.events.removed(&ids, self.engine.now());
             if self.engine.backend.has_unix_socket() {
@@ -334,9 +334,7 @@ impl ContainerTracker {
         {}
         let deadline = Instant::now() + DIE_TIMEOUT;
         for (id, started) in exited {
-            while self.subscription.is_some()
-                && self.events.get(&id).and_then(|events| events.exits.last().copied()) <= started
-            {
+            while self.subscription.is_some() && self.events.get(&id).exits.last().copied() <= started {
                 let Ok(is_change) = timeout_at(deadline, self.next_event()).await else { return };
                 self.is_stale |= is_change;
             }

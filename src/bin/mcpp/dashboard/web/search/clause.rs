@@ -204,7 +204,7 @@ impl Clause {
             Clause::All(parts) | Clause::Any(parts) => parts.iter().any(Clause::asks_for_compose),
             Clause::Not(part) => part.asks_for_compose(),
             Clause::Condition(condition) => condition.written.as_str() != condition.complete.as_str(),
-            Clause::Field(term) => compose_fields::label_of(&term.name).is_some(),
+            Clause::Field(term) => compose_fields::field_of(&term.name).is_some(),
             Clause::Text(_) | Clause::Quoted(_) | Clause::Pattern(_) => false,
         }
     }

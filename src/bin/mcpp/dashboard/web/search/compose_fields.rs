@@ -1,13 +1,15 @@
-//! `project` and `service` in a search: a record's own field, or else what Compose calls its container.
+//! `project` and `service` in a search: a record's own field, or else `compose_project` and `compose_service`.
 
-use super::quoted;
+use mcpp::base::event::compose::{PROJECT_FIELD, SERVICE_FIELD};
 use mcpp::pipeline::expr::Expr;
 
+use super::quoted;
+
 /// The field with the container's value for a name.
-pub(in crate::dashboard::web) fn label_of(name: &str) -> Option<&'static str> {
+pub(in crate::dashboard::web) fn field_of(name: &str) -> Option<&'static str> {
     match name {
-        "project" => Some("labels.com.docker.compose.project"),
-        "service" => Some("labels.com.docker.compose.service"),
+        "project" | PROJECT_FIELD => Some(PROJECT_FIELD),
+        "service" | SERVICE_FIELD => Some(SERVICE_FIELD),
         _ => None,
     }
 }
@@ -17,8 +19,8 @@ pub(super) fn complete(condition: &Expr) -> Expr {
     let mut text = condition.as_str().to_owned();
     let mut names = condition.field_names();
     while let Some((name, place)) = names.pop() {
-        if let Some(label) = label_of(name) {
-            text.replace_range(place, &format!("({name} ?? {label})"));
+        if let Some(field) = field_of(name) {
+            text.replace_range(place, &format!("({name} ?? {field})"));
         }
     }
     Expr::parse(&text).unwrap_or_else(|_| condition.clone())
@@ -26,12 +28,12 @@ pub(super) fn complete(condition: &Expr) -> Expr {
 
 /// The further ways to meet `NAME:VALUE`, as the end of a condition. They hold even if the record has its own field of that name.
 pub(super) fn alternatives(name: &str, value: &str) -> String {
-    let Some(label) = label_of(name) else { return String::new() };
-    let mut text = format!(" or lower({label}) == {}", quoted(&value.to_lowercase()));
-    if name == "service" {
-        // Without labels, only the container's name shows it.
+    let Some(field) = field_of(name) else { return String::new() };
+    let mut text = format!(" or lower({field}) == {}", quoted(&value.to_lowercase()));
+    if field == SERVICE_FIELD {
+        // In an older export, only the container's name shows it.
         let container = format!("(?i)^(?:{0}|.+[-_]{0}[-_][0-9]+)$", regex::escape(value));
-        text += &format!(" or (({label} ?? \"\") == \"\" and deployment matches {})", quoted(&container));
+        text += &format!(" or (({field} ?? \"\") == \"\" and deployment matches {})", quoted(&container));
     }
     text
 }

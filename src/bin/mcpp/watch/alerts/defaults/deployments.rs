@@ -151,7 +151,7 @@ impl ContainerCheck<'_> {
 
     fn health_critical(&self) -> Option<(Violation, bool)> {
         let container = Some(self.container).filter(|one| one.is_in_use())?;
-        if container.is_stopped_by_request() {
+        if container.may_be_stopped_by_request() {
             return Some((self.summarise(Severity::Halted, self.health.reasons().join("; ")), false));
         }
         let specific = [Rule::CrashLoop, Rule::Down, Rule::NotAnswering];
@@ -167,7 +167,7 @@ impl ContainerCheck<'_> {
 
     /// Reports the warnings that have no rule of their own.
     fn health_warning(&self) -> Option<(Violation, bool)> {
-        let container = Some(self.container).filter(|one| !one.is_stopped_by_request())?;
+        let container = Some(self.container).filter(|one| !one.may_be_stopped_by_request())?;
         let has_own_rule = |one: &Finding| {
             matches!(
                 one.rule,

@@ -478,7 +478,7 @@ fn an_old_stop_that_the_restart_policy_proves_does_not_page() {
 fn old_output_on_stderr_is_not_the_cause_of_an_exit() {
     for (has_level, age, is_cause) in [(false, 30, false), (false, 1, true), (true, 30, true)] {
         let mut host = Host::new("{}");
-        let line = ErrorLine { has_level, time: host.seen.now - age * SECOND, text: "text".into() };
+        let line = ErrorLine::new(has_level, host.seen.now - age * SECOND, "text".into());
         host.counts.states.entry("web".into()).or_default().error_lines.push(line);
         host.exit(true, false);
         host.container().events.exits = vec![host.seen.now];

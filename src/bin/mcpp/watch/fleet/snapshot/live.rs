@@ -129,7 +129,10 @@ impl LiveFleet {
             entries.for_each(|entry| entry.engine_label.clone_from(&label));
         }
         for one in monitors.alerts {
-            let is_selected = self.scope.selects(&one.alert);
+            // The labels of a removed container are gone, and its alert has few of them.
+            let is_selected = self.scope.selects(&one.alert)
+                || self.scope.pipeline.as_ref() == Some(&one.pipeline)
+                || self.fleet.alert_labels.contains(&one.alert.labels);
             fleet.add_alert(one, is_selected);
         }
         // Changing a silence reports an unreadable store; the list is useful without it.

@@ -24,6 +24,8 @@ pub(crate) struct FleetScope {
     pub(crate) engines: Vec<EngineScope>,
     /// The selections as the user has written them.
     pub(crate) selections: Vec<Selection>,
+    /// The pipeline whose sources have these selections.
+    pub(crate) pipeline: Option<String>,
     pub(crate) stages: SharedStages,
     pub(crate) settings: HealthSettings,
     /// Time between two polls.
@@ -76,6 +78,7 @@ impl FleetScope {
         FleetScope {
             engines,
             selections,
+            pipeline: Some(plan.name.clone()),
             stages: web.stages.clone(),
             settings: alerts.health_settings(),
             refresh: Duration::from_secs(5),

@@ -108,6 +108,23 @@ fn an_exit_is_judged_by_its_events_restart_policy_and_ports() {
             "critical DOWN ended with exit code 0, but its restart policy expects it to run",
         ),
         ("9 die:143", "always forgotten", "critical stop stopped by request"),
+        (
+            "9 die:0",
+            "port forgotten busy",
+            "unknown stop ended with exit code 0; the engine has forgotten whether by request",
+        ),
+        (
+            "9 die:137",
+            "forgotten busy",
+            "critical stop ended with exit code 137 (SIGKILL); the engine has forgotten whether by request",
+        ),
+        ("9 die:1", "forgotten busy", "critical DOWN ended with exit code 1"),
+        (
+            "9 oom, 9 die:137",
+            "forgotten busy",
+            "critical DOWN ran out of memory and ended with exit code 137 (SIGKILL)",
+        ),
+        ("9 die:137", "busy", "critical DOWN ended with exit code 137 (SIGKILL)"),
         ("9 kill:15, 9 die:0, 9 stop", "always", "critical stop stopped by request"),
         ("9 kill:9, 9 die:137", "", "critical stop stopped by request"),
         ("9 die:0, 9 stop", "port", "unknown stop stopped by request"),
@@ -121,6 +138,7 @@ fn an_exit_is_judged_by_its_events_restart_policy_and_ports() {
         if setup.contains("forgotten") {
             status.events = Default::default();
         }
+        status.events.forgotten_before = setup.contains("busy").then_some(NOW - SECOND);
         let poll = EnginePoll {
             statuses: vec![status],
             omits_stops: setup.contains("podman"),
@@ -240,7 +258,7 @@ fn a_count_of_several_deployments_says_so() {
 }
 
 fn judge_with_errors(status: DeploymentStatus, ages: impl Iterator<Item = i64>) -> String {
-    let line = |age| ErrorLine { has_level: true, time: NOW - age * SECOND, text: "no token".into() };
+    let line = |age| ErrorLine::new(true, NOW - age * SECOND, "no token".into());
     let mut counts = LogCounts::default();
     counts.states.entry("web".into()).or_default().error_lines = ages.map(line).collect();
     judge(EnginePoll { statuses: vec![status], ..EnginePoll::default() }, counts)
@@ -257,7 +275,7 @@ fn last_words_about_the_heap_limit_count_like_a_kill_by_the_kernel() {
         (60, "redis is out of memory", false),
         (200, "MemoryError", false),
     ] {
-        let line = ErrorLine { has_level: true, time: NOW - age * SECOND, text: text.into() };
+        let line = ErrorLine::new(true, NOW - age * SECOND, text.into());
         let mut counts = LogCounts::default();
         counts.states.entry("web".into()).or_default().error_lines = vec![line];
         let poll = EnginePoll { statuses: vec![container("60 die:1, 59 start")], ..EnginePoll::default() };

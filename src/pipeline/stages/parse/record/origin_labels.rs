@@ -1,9 +1,9 @@
-//! Restores the labels and the image of a pod's origin from the fields of a record that mcpp has exported.
+//! Restores the labels of an origin, and a pod's image, from the fields of a record that mcpp has exported.
 
 use std::collections::BTreeMap;
 
 use crate::base::event::pod::{CONTAINER_LABEL, NAMESPACE_LABEL, NODE_LABEL, POD_LABEL};
-use crate::base::event::{Batch, Cell, Origin, Row, Span};
+use crate::base::event::{Batch, Cell, Origin, RecordField, Row, Span, Text, compose};
 
 const KEYS: [&[u8]; 5] = [b"namespace", b"pod", b"node", b"image", b"labels"];
 
@@ -55,4 +55,20 @@ impl PodFields {
             (origin.labels, origin.image) = (Vec::from_iter(labels), image);
         }
     }
+}
+
+/// The labels of a Compose container, if a record has its project and service.
+pub(super) fn compose_labels(text: &Text, fields: &[RecordField]) -> Option<Vec<(String, String)>> {
+    let own = |key: &str| match fields.iter().find(|field| text.stored(field.key) == key.as_bytes())?.value {
+        Cell::Text(span) | Cell::Json(span) => {
+            Some(String::from_utf8_lossy(text.plain(span, &mut Vec::new())).into_owned())
+        }
+        _ => None,
+    };
+
+    let named = compose::to_labels(own(compose::PROJECT_FIELD)?, own(compose::SERVICE_FIELD)?);
+    let mut labels: BTreeMap<String, String> =
+        own("labels").and_then(|json| serde_json::from_str(&json).ok()).unwrap_or_default();
+    labels.extend(named);
+    Some(Vec::from_iter(labels))
 }
