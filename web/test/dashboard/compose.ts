@@ -85,7 +85,7 @@ test("a project and a service find the same lines in the containers, the archive
     await bed.archived("ready", 4);
     await Promise.all([shop.compose("down"), mail.compose("down")]);
     await visit(browser, linkTo(pipeline, "view=logs"), check);
-    const download = await request(pipeline, `download?format=json&q=project:${shop.name}+ready`);
+    const download = await request(pipeline, `download?format=ndjson&q=project:${shop.name}+ready`);
     assert.deepEqual((await download.text()).match(/ready \S+/g)?.sort(), ["ready shop.api", "ready shop.api-gateway"]);
     await stop(pipeline.child);
 
