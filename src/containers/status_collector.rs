@@ -91,7 +91,13 @@ pub struct DeploymentStatus {
 impl DeploymentStatus {
     /// Like [`Deployment::has_died_of_memory`], and also tells the kill at the end of a slow stop from the kernel's.
     pub fn has_died_of_memory(&self) -> bool {
-        self.deployment.has_died_of_memory() && !self.events.stop_requested
+        // A shell or a wrapper may end with any code after its server was killed.
+        const KILL_TO_EXIT: Nanos = 2 * SECOND;
+        let (one, events) = (&self.deployment, &self.events);
+        let times =
+            events.out_of_memory.zip(events.exits.last()).filter(|_| events.ended && !one.has_processes());
+        let follows_kill = times.is_some_and(|(kill, exit)| (exit - kill).abs() <= KILL_TO_EXIT);
+        (one.has_died_of_memory() || follows_kill) && !events.stop_requested
     }
 
     /// Combines the facts about a deployment at the time `at`.

@@ -36,7 +36,7 @@ async function project(bed: Testbed, prefix: string, more: Services = {}) {
       network_mode: "none",
       stop_grace_period: "0s",
       labels: [bed.label, "mcpp.collect=true", ...labels],
-      command: ["sh", "-c", `echo INFO ready ${prefix}.${service} now; ${script}`.replaceAll("$", "$$$$")],
+      command: ["sh", "-c", `echo level=info project=cloud service=checkout msg=\\"ready ${prefix}.${service} now\\"; ${script}`.replaceAll("$", "$$$$")],
       ...own,
     },
   ]);
@@ -73,6 +73,8 @@ test("a project and a service find the same lines in the containers, the archive
       await finds(page, "service:api", "mail.api shop.api");
       await finds(page, `project:${shop.name} service:api`, "shop.api");
       await finds(page, `project == "${shop.name}" and service != "api"`, "shop.api-gateway");
+      await finds(page, `project != "${shop.name}"`, "mail.api mail.api-gateway");
+      await finds(page, 'service == "api" and service == "checkout"', "mail.api shop.api");
       assert.doesNotMatch(await text(page, "#log"), /compose_/);
     };
 
@@ -186,6 +188,7 @@ test("a replacement has only its own failures", () =>
       await bed.print(pay, `echo "Tool 'search' completed in 12ms"`);
       await shows(page, row(pay), /^okpay/);
       await shows(page, row(`alert ${pay}`), /push/);
+      assert.doesNotMatch(await text(page, row(pay)), /failed/);
 
       await bed.print(pay, FAILURES);
       await shows(page, row(pay), /push fails/);
@@ -202,7 +205,7 @@ test("what the engine has forgotten is unknown", () =>
       await shows(page, row(gateway), /stopped by request/);
       await shows(page, row(pay), /crash loop/);
     });
-    await eventually(() => bed.run("sh", "-c", `grep -rq '"stopped_runs":{"' data`));
+    await eventually(() => bed.run("sh", "-c", `grep -rq '"cause":"Requested"' data`));
     await stop(first.child);
     for (let run = 0; run < 110; run += 1) await bed.run("docker", "exec", mail.container("api"), "true");
 
@@ -220,6 +223,8 @@ test("what the engine has forgotten is unknown", () =>
       await eventually(async () => {
         const { since } = (await (await request(third, `servers/${pay}`)).json()).row;
         assert.ok(Date.parse(since) < crashed + 1000, `${since} is after the first crash`);
+          const [loop] = (await (await request(third, "report?since=1h")).json()).data.report.crash_loops;
+          assert.ok(Date.parse(loop.first) < crashed + 1000, `the report's loop begins at ${loop.first}`);
       });
     });
   }));

@@ -150,6 +150,18 @@ impl History {
         self.lines.iter_mut().for_each(|(_, lines)| lines.limit(limit));
     }
 
+    /// The times of the lines with this text that lead up to `time` without a longer pause, latest first.
+    pub(super) fn repeats_before(&self, text: &str, time: Nanos, max_pause: Nanos) -> Vec<Nanos> {
+        let all = self.lines.iter().flat_map(|(_, lines)| lines.buckets()).map(|(_, line)| line);
+        let mut times = Vec::from_iter(
+            all.filter(|line| line.text == text && line.span.last < time).map(|line| line.span.last),
+        );
+        times.sort_unstable_by(|a, b| b.cmp(a));
+
+        let mut next = time;
+        times.into_iter().take_while(|time| std::mem::replace(&mut next, *time) - time <= max_pause).collect()
+    }
+
     /// The best explanation of an exit among the lines after `previous`.
     pub(super) fn cause(&self, previous: Nanos, exit: Nanos) -> Option<String> {
         let last_before = |(kind, lines): &(LineKind, Timeline<LastLine>)| {

@@ -32,7 +32,11 @@ pub(super) fn findings(totals: &mut Totals) -> (Vec<Exit>, Vec<CrashLoop>, Vec<C
         let (server, events) = (&totals.servers[deployment.server].name, &deployment.history.events);
         for events in events.chunk_by(|a, b| a.container == b.container) {
             let own = container_exits(deployment, server, events);
-            loops.extend(crash_loops(&own));
+            let mut found = crash_loops(&own);
+            if let Some(first) = found.first_mut() {
+                add_forgotten_crashes(first, deployment, events);
+            }
+            loops.extend(found);
             exits.extend(own);
         }
         let containers = deployment.history.containers.iter();
@@ -96,6 +100,23 @@ fn crash_loops(exits: &[Exit]) -> Vec<CrashLoop> {
         }
     })
     .collect()
+}
+
+/// Extends a loop with which a container's events begin. The engine drops old events, but the log still has each run's error.
+fn add_forgotten_crashes(run: &mut CrashLoop, deployment: &Deployment, events: &[ContainerEvent]) {
+    let max_pause = nanos(Thresholds::default().crash_loop.within.0);
+    let first_exit = events.iter().find(|event| matches!(event.action, Action::Exit { .. }));
+    let (Some(cause), Some(oldest)) = (&run.cause, events.first()) else { return };
+    if first_exit.is_none_or(|exit| exit.time != run.first.0) || deployment.history.containers.len() > 1 {
+        return;
+    }
+
+    // The latest line explains the first known exit.
+    let repeats = deployment.history.repeats_before(cause, run.first.0 + 1, max_pause);
+    let earlier = Vec::from_iter(repeats.into_iter().skip(1).filter(|time| *time < oldest.time));
+    if let Some(first) = earlier.last() {
+        (run.first, run.exits) = (Timestamp(*first), run.exits + earlier.len() as u64);
+    }
 }
 
 /// The time in which a container has logged.

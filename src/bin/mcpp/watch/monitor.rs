@@ -285,7 +285,7 @@ impl EvaluationLoop {
                 pending: self.evaluator.alerts(false).cloned().collect(),
                 problems: problems.iter().cloned().collect(),
                 containers: self.evaluator.containers(),
-                stopped_runs: self.evaluator.stopped_runs(),
+                ended_runs: self.evaluator.ended_runs(),
             };
             let saved = files.save(self.evaluator.state(), &status);
             self.can_save = saved.is_ok();

@@ -17,7 +17,7 @@ impl HttpSink {
         let to = &self.display_url;
         let Some(body) = self.empty_batch() else {
             let reply = self.ask(Method::HEAD, None).await?;
-            if matches!(reply.status.as_u16(), 300..=399 | 401 | 403 | 407 | 502..=504) {
+            if matches!(reply.status.as_u16(), 300..=399 | 401 | 403 | 407 | 500 | 502..) {
                 reply.check(to)?;
             }
             return Ok(format!("{to} answers {} to HEAD; {UNTESTED}", reply.status));

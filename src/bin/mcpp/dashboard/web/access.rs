@@ -220,6 +220,15 @@ impl Access {
         self.cookie("", 0, head)
     }
 
+    /// Completes when the request's session is ended.
+    pub(super) fn wait_for_sign_out(
+        &self,
+        head: &Parts,
+        now: Nanos,
+    ) -> impl Future<Output = ()> + Send + use<> {
+        self.sign_outs.wait_for(self.sessions(head, now))
+    }
+
     /// Without `Path`, a cookie applies to the API's directory under any base path.
     fn cookie(&self, value: &str, lifetime: Nanos, head: &Parts) -> String {
         let is_https = header_text(head, header::ORIGIN).is_some_and(|origin| origin.starts_with("https:"));

@@ -154,7 +154,9 @@ impl Routes {
             Route::Page => return Ok(page(&head)),
             Route::Login => return Ok(with_cookie(access.start_session(&body.token, &head, unix_now())?)),
             Route::Logout => return Ok(with_cookie(access.end_session(&head, unix_now()))),
-            Route::Stream => return stream::open(state, &params),
+            Route::Stream => {
+                return stream::open(state, &params, access.wait_for_sign_out(&head, unix_now()));
+            }
             Route::Download => return download::download(state, &params).await,
             Route::Session => to_body(&Session {
                 user: user.map(str::to_owned),

@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+
+use tokio::sync::watch;
 
 use mcpp::base::event::Nanos;
 use mcpp::pipeline::checkpoint::data_dir::create_private_dir;
@@ -15,24 +16,31 @@ use mcpp::pipeline::checkpoint::data_dir::create_private_dir;
 pub(super) struct SignOuts {
     dir: Option<PathBuf>,
     /// Those of this process, which may have no directory to write in.
-    own: Mutex<BTreeSet<Nanos>>,
+    own: watch::Sender<BTreeSet<Nanos>>,
 }
 
 impl SignOuts {
     pub(super) fn new(data_dir: Option<&Path>) -> SignOuts {
-        SignOuts { dir: data_dir.map(|dir| dir.join("web-sign-outs")), own: Mutex::default() }
+        SignOuts { dir: data_dir.map(|dir| dir.join("web-sign-outs")), own: watch::Sender::default() }
     }
 
     pub(super) fn has(&self, expiry: Nanos) -> bool {
-        self.own.lock().unwrap_or_else(PoisonError::into_inner).contains(&expiry)
+        self.own.borrow().contains(&expiry)
             || self.dir.as_ref().is_some_and(|dir| dir.join(expiry.to_string()).exists())
+    }
+
+    /// Completes when this process ends one of these sessions.
+    pub(super) fn wait_for(&self, expiries: Vec<Nanos>) -> impl Future<Output = ()> + Send + use<> {
+        let mut ended = self.own.subscribe();
+        async move { drop(ended.wait_for(|ended| expiries.iter().any(|expiry| ended.contains(expiry))).await) }
     }
 
     /// Ends a session, and forgets the expired ones.
     pub(super) fn add(&self, expiry: Nanos, now: Nanos) {
-        let mut own = self.own.lock().unwrap_or_else(PoisonError::into_inner);
-        own.retain(|other| *other > now);
-        own.insert(expiry);
+        self.own.send_modify(|own| {
+            own.retain(|other| *other > now);
+            own.insert(expiry);
+        });
 
         if let Some(dir) = &self.dir
             && let Err(cause) = store(dir, expiry, now)

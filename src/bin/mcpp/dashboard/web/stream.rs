@@ -34,7 +34,11 @@ const LINES_INTERVAL: Duration = Duration::from_millis(40);
 /// With the time until the next snapshot, this keeps events under 5 seconds apart.
 const HEARTBEAT: Duration = Duration::from_secs(4);
 
-pub(super) fn open(state: &WebState, params: &Params) -> Result<ServerResponse, Problem> {
+pub(super) fn open(
+    state: &WebState,
+    params: &Params,
+    sign_out: impl Future<Output = ()> + Send + 'static,
+) -> Result<ServerResponse, Problem> {
     if state.rows.receiver_count() >= MAX_STREAMS {
         return Err(
             Problem::unavailable(format!("{MAX_STREAMS} pages are open")).with_help("close or hide one")
@@ -60,6 +64,7 @@ pub(super) fn open(state: &WebState, params: &Params) -> Result<ServerResponse, 
     let frames = futures_util::stream::unfold(stream, async |mut stream| {
         Some((Ok(Frame::data(stream.next().await?)), stream))
     });
+    let frames = futures_util::StreamExt::take_until(frames, sign_out);
     let mut response =
         response(StatusCode::OK, "text/event-stream", "").map(|_| StreamBody::new(frames).boxed_unsync());
     // nginx would hold the events back.

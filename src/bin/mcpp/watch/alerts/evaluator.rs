@@ -31,6 +31,7 @@ use super::series_store::{Retention, SeriesStore};
 use super::settings::FailureAction;
 use super::tool_series;
 use super::user_rules::RuleInput;
+use crate::watch::health::containers::EndedRun;
 use crate::watch::health::forwarders::{ForwarderLosses, ForwarderPoll, UncoveredNodes};
 use crate::watch::health::{EnginePoll, Facts, HealthSettings, HealthState, container_metrics};
 use mcpp::base::event::{MINUTE, Nanos, SECOND, ServerId, is_container_id, nanos};
@@ -298,9 +299,9 @@ impl Evaluator {
         all
     }
 
-    /// See [`HealthState::stopped_runs`].
-    pub fn stopped_runs(&self) -> BTreeMap<String, Nanos> {
-        self.state.health.stopped_runs()
+    /// See [`HealthState::ended_runs`].
+    pub fn ended_runs(&self) -> BTreeMap<String, EndedRun> {
+        self.state.health.ended_runs()
     }
 
     /// See [`HealthState::serving_containers`].

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::alert::Alert;
 use super::evaluator::EvaluatorState;
+use crate::watch::health::containers::EndedRun;
 use mcpp::base::event::Nanos;
 use mcpp::base::sorting::SharedSort as _;
 use mcpp::base::telemetry::error_chain;
@@ -40,9 +41,9 @@ pub struct MonitorStatus {
     /// engines an alert concerns, under whatever address.
     #[serde(default)]
     pub containers: BTreeMap<String, BTreeSet<String>>,
-    /// The start of each latest run that a request has ended, by container id. It stays true when the monitor stops.
+    /// Each latest run that has ended, with its cause, by container id. It stays true when the monitor stops.
     #[serde(default)]
-    pub stopped_runs: BTreeMap<String, Nanos>,
+    pub ended_runs: BTreeMap<String, EndedRun>,
 }
 
 #[derive(Serialize, Deserialize)]

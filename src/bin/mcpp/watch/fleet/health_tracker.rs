@@ -268,7 +268,7 @@ impl HealthTracker {
             tracing::warn!("health omits tool calls: the logs take too long to read; name fewer deployments");
         }
         let monitors = self.data_dir.as_ref().map(|dir| monitors::read(dir, now)).unwrap_or_default();
-        self.state.adopt_stopped_runs(&monitors.stopped_runs, poll);
+        self.state.adopt_ended_runs(&monitors.ended_runs, poll);
         self.state.update(engines, now, &self.settings);
         let mut all = Facts { now, settings: &self.settings, state: &self.state, engines }.deployments();
         monitors::add_findings(&monitors.alerts, &mut all);

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use crate::watch::alerts::alert::Alert;
 use crate::watch::alerts::status::read_all;
+use crate::watch::health::containers::EndedRun;
 use crate::watch::health::{DeploymentHealth, Finding, Rule, Severity, Subject};
 use mcpp::base::event::{MINUTE, Nanos, ServerId, is_container_id};
 use mcpp::base::sorting::{IntoMap as _, SharedSort as _};
@@ -153,8 +154,8 @@ pub(crate) struct Monitors {
     pub(crate) alerts: Vec<FiringAlert>,
     /// A note about each monitor whose alerts are unknown.
     pub(crate) notes: Vec<String>,
-    /// See [`MonitorStatus::stopped_runs`](crate::watch::alerts::status::MonitorStatus::stopped_runs).
-    pub(crate) stopped_runs: BTreeMap<String, Nanos>,
+    /// See [`MonitorStatus::ended_runs`](crate::watch::alerts::status::MonitorStatus::ended_runs).
+    pub(crate) ended_runs: BTreeMap<String, EndedRun>,
     /// The containers of each polled engine, with its label `engine` if its monitor has several.
     engines: Vec<(Option<String>, Arc<BTreeSet<String>>)>,
 }
@@ -175,10 +176,10 @@ impl Monitors {
 pub(crate) fn read(data_dir: &Path, now: Nanos) -> Monitors {
     let (mut alerts, mut notes) = (Vec::new(), Vec::new());
     let mut polled = Vec::new();
-    let mut stopped_runs = BTreeMap::new();
+    let mut ended_runs = BTreeMap::new();
     for status in read_all(data_dir) {
-        for (id, run) in status.iter().flat_map(|one| &one.stopped_runs) {
-            let latest = stopped_runs.entry(id.clone()).or_default();
+        for (id, run) in status.iter().flat_map(|one| &one.ended_runs) {
+            let latest = ended_runs.entry(id.clone()).or_insert(*run);
             *latest = *run.max(&*latest);
         }
         match status {
@@ -208,7 +209,7 @@ pub(crate) fn read(data_dir: &Path, now: Nanos) -> Monitors {
         let is_new = seen.insert((labels, one.containers.clone()));
         is_new || one.alert.is_critical()
     });
-    Monitors { alerts, notes, stopped_runs, engines: polled }
+    Monitors { alerts, notes, ended_runs, engines: polled }
 }
 
 /// Adds the firing alerts to the findings of one container engine's deployments, because a monitor repeats its probes

@@ -385,7 +385,7 @@ impl Fleet {
                 entry,
                 health,
                 one.recent_restarts(),
-                one.counts_after(now - DISPLAY_WINDOW),
+                one.counts_after((now - DISPLAY_WINDOW).max(one.inherited_failures_until().unwrap_or(0))),
                 one.log_bytes(),
             )
         }));

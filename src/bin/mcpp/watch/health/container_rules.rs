@@ -109,7 +109,9 @@ impl Container<'_> {
             _ if let Some(error) = self.details.error.as_ref().filter(|_| !self.poll.omits_stops) => {
                 mask_text(&format!("could not be started: {error}"))
             }
-            Some(code) if code != 0 => describe_exit(code, self.has_ended_out_of_memory()),
+            Some(code) if code != 0 || self.status.has_died_of_memory() => {
+                describe_exit(code, self.has_ended_out_of_memory())
+            }
             Some(_) if self.lacks_stdin() && self.details.stdio_sign == StdioSign::Stated => {
                 "ended at once with exit code 0, without serving a client".into()
             }

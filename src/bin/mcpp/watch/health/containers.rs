@@ -43,8 +43,10 @@ const HEAP_ERRORS: [&str; 9] = [
 ];
 
 /// Why a container's latest run ended.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum ExitCause {
+    /// It has ended as a stop would end it, and the engine has dropped the events of that time.
+    Forgotten,
     /// The events do not show it.
     #[default]
     Unknown,
@@ -52,8 +54,14 @@ pub enum ExitCause {
     Spontaneous,
     /// The container engine was asked to stop it.
     Requested,
-    /// It has ended as a stop would end it, and the engine has dropped the events of that time.
-    Forgotten,
+}
+
+/// A container's latest run, with the verdict on its end. Of two verdicts on one run, the greater knows more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct EndedRun {
+    pub(super) start: Nanos,
+    end: Option<Nanos>,
+    cause: ExitCause,
 }
 
 /// The remembered facts about one container.
@@ -181,14 +189,17 @@ impl ContainerRecord {
             is_unresponsive.then(|| self.unresponsive_since.unwrap_or(status.at).min(status.at));
     }
 
-    /// The start of its latest run, if a request has ended that.
-    pub(super) fn stopped_run(&self) -> Option<Nanos> {
-        self.run.filter(|_| self.exit_cause == ExitCause::Requested)
+    /// Its latest run, if that has ended.
+    pub(super) fn ended_run(&self) -> Option<EndedRun> {
+        let start = self.run.filter(|_| self.end >= self.run || self.exit_cause == ExitCause::Requested)?;
+        Some(EndedRun { start, end: self.end, cause: self.exit_cause })
     }
 
-    /// Learns from elsewhere that a request has ended the run with this start.
-    pub(super) fn note_stop_request(&mut self, run: Nanos) {
-        (self.run, self.exit_cause) = (Some(run), ExitCause::Requested);
+    /// Takes over another's verdict on its latest run, unless its own knows more.
+    pub(super) fn adopt(&mut self, run: EndedRun) {
+        if self.ended_run() < Some(run) {
+            (self.run, self.end, self.exit_cause) = (Some(run.start), run.end, run.cause);
+        }
     }
 
     /// Decides why the latest run ended; see [`EnginePoll::omits_stops`].
@@ -226,6 +237,12 @@ impl ContainerRecord {
             (ExitCause::Unknown, true) if is_recent => ExitCause::Spontaneous,
             // For Podman a reboot explains it too.
             (ExitCause::Unknown, false) if !omits_stops && may_be_stop && defies_policy => {
+                ExitCause::Requested
+            }
+            // npm, for one, ends with 1 on a signal.
+            (ExitCause::Unknown, false)
+                if !omits_stops && is_forgotten && defies_policy && !one.has_died_of_memory() =>
+            {
                 ExitCause::Requested
             }
             (ExitCause::Unknown, false) if may_be_stop && is_forgotten && one.replica.is_none() => {
@@ -306,7 +323,7 @@ impl ContainerRecord {
                     None
                 }
                 Some(events) => events.exit_code.filter(|code| *code != 0 || self.has_served).map(|code| {
-                    let is_oom = events.out_of_memory >= Some(now - MAX_EXIT_AGE);
+                    let is_oom = code != 0 && events.out_of_memory >= Some(now - MAX_EXIT_AGE);
                     (*events.exits.last().unwrap_or(&now), describe_exit(code, is_oom) + " and was removed")
                 }),
                 // An engine that restarts removes such containers, and forgets its events.
@@ -372,7 +389,7 @@ pub(super) fn describe_exit(code: i64, is_out_of_memory: bool) -> String {
         143 => " (SIGTERM)",
         _ => "",
     };
-    let memory = if is_out_of_memory && code != 0 { "ran out of memory and " } else { "" };
+    let memory = if is_out_of_memory { "ran out of memory and " } else { "" };
     format!("{memory}ended with exit code {code}{signal}")
 }
 
@@ -446,6 +463,13 @@ impl Container<'_> {
     pub(super) fn has_stopped_serving(&self) -> bool {
         let is_job = self.replica().is_some_and(|own| own.workload.is_job);
         self.record.has_served && !is_job && !(self.poll.omits_stops && self.status.events.ended)
+    }
+
+    /// The end of the latest window with a failure of its predecessor, if it has none of its own.
+    pub fn inherited_failures_until(&self) -> Option<Nanos> {
+        let mut failing = self.activity?.totals.values().filter(|tool| tool.errors > 0);
+        let last = failing.clone().map(|tool| tool.last_failure.max(tool.last_rejection)).max();
+        last.filter(|_| failing.all(|tool| self.is_blameless_for(tool)))
     }
 
     /// Its calls in the windows that end after `time`, without their durations, which are costly to merge.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::containers::{ContainerRecord, details_of};
+use super::containers::{ContainerRecord, EndedRun, details_of};
 use super::slowdown::Slowdown;
 use super::{EnginePoll, HealthSettings, outages};
 use mcpp::base::event::{Nanos, SECOND, ServerId, nanos};
@@ -100,17 +100,17 @@ impl HealthState {
         self.apply_windows(&mut counts, Nanos::MAX, Nanos::MIN, true);
     }
 
-    /// The start of each latest run that a request has ended, by container id.
-    pub fn stopped_runs(&self) -> BTreeMap<String, Nanos> {
-        self.containers.iter().filter_map(|(id, record)| Some((id.clone(), record.stopped_run()?))).into_map()
+    /// Each latest run that has ended, by container id.
+    pub fn ended_runs(&self) -> BTreeMap<String, EndedRun> {
+        self.containers.iter().filter_map(|(id, record)| Some((id.clone(), record.ended_run()?))).into_map()
     }
 
-    /// Takes over a monitor's [`HealthState::stopped_runs`], because the engine soon forgets its events.
-    pub fn adopt_stopped_runs(&mut self, runs: &BTreeMap<String, Nanos>, poll: &EnginePoll) {
+    /// Takes over a monitor's [`HealthState::ended_runs`], because the engine soon forgets its events.
+    pub fn adopt_ended_runs(&mut self, runs: &BTreeMap<String, EndedRun>, poll: &EnginePoll) {
         for status in &poll.statuses {
             let id = &status.deployment.id;
-            if let Some(&run) = runs.get(id).filter(|run| details_of(status).started == Some(**run)) {
-                self.containers.entry(id.clone()).or_default().note_stop_request(run);
+            if let Some(&run) = runs.get(id).filter(|run| details_of(status).started == Some(run.start)) {
+                self.containers.entry(id.clone()).or_default().adopt(run);
             }
         }
     }

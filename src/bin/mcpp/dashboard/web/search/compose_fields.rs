@@ -1,9 +1,17 @@
 //! `project` and `service` in a search: a record's own field, or else `compose_project` and `compose_service`.
 
+use std::sync::LazyLock;
+
+use regex::Regex;
+
 use mcpp::base::event::compose::{PROJECT_FIELD, SERVICE_FIELD};
 use mcpp::pipeline::expr::Expr;
 
 use super::quoted;
+
+/// A comparison with a text, after a name.
+static EQUALITY: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r#"^\s*[=!]=\s*("(?:[^"\\]|\\.)*"|'[^']*')"#).expect("the pattern is valid"));
 
 /// The field with the container's value for a name.
 pub(in crate::dashboard::web) fn field_of(name: &str) -> Option<&'static str> {
@@ -14,14 +22,18 @@ pub(in crate::dashboard::web) fn field_of(name: &str) -> Option<&'static str> {
     }
 }
 
-/// The condition with the container's value for each such name that a record lacks.
+/// The condition with the container's value for each such name that a record lacks. As in `NAME:VALUE`, a text is equal to
+/// the name if it is to either value.
 pub(super) fn complete(condition: &Expr) -> Expr {
     let mut text = condition.as_str().to_owned();
     let mut names = condition.field_names();
     while let Some((name, place)) = names.pop() {
-        if let Some(field) = field_of(name) {
-            text.replace_range(place, &format!("({name} ?? {field})"));
-        }
+        let Some(field) = field_of(name) else { continue };
+        let value = match EQUALITY.captures(&text[place.end..]) {
+            Some(found) => format!("(if {field} == {} then {field} else ({name} ?? {field}))", &found[1]),
+            None => format!("({name} ?? {field})"),
+        };
+        text.replace_range(place, &value);
     }
     Expr::parse(&text).unwrap_or_else(|_| condition.clone())
 }

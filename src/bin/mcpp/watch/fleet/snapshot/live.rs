@@ -106,7 +106,7 @@ impl LiveFleet {
         {
             health.add_counts(counts.take(), now);
             let poll = watch.to_poll();
-            health.adopt_stopped_runs(&monitors.stopped_runs, &poll);
+            health.adopt_ended_runs(&monitors.ended_runs, &poll);
             watch.set_serving(health.serving_containers(std::slice::from_ref(&poll), now));
             fleet.add_engine(engine.name.as_deref(), &watch.state(), poll, health, &mut feed.lock());
             if let Some(host) = fleet.hosts.last().filter(|_| feed.pipeline.has_ended()) {

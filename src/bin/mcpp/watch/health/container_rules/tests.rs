@@ -118,6 +118,9 @@ fn an_exit_is_judged_by_its_events_restart_policy_and_ports() {
             "forgotten busy",
             "critical stop ended with exit code 137 (SIGKILL); the engine has forgotten whether by request",
         ),
+        ("9 die:1", "always forgotten busy", "critical stop stopped by request"),
+        ("9 oom, 9 die:0", "", "critical DOWN ran out of memory and ended with exit code 0"),
+        ("90 oom, 9 die:0", "", "unknown stop finished without an error"),
         ("9 die:1", "forgotten busy", "critical DOWN ended with exit code 1"),
         (
             "9 oom, 9 die:137",
@@ -339,6 +342,23 @@ fn failing_calls_cause_a_warning_only_where_they_occur() {
 }
 
 #[test]
+fn a_view_learns_a_forgotten_crash_from_a_monitor() {
+    let settings = &HealthSettings::default();
+    let mut status = container("90 start, 60 die:137");
+    let mut monitor = HealthState::default();
+    monitor.update(&[EnginePoll { statuses: vec![status.clone()], ..EnginePoll::default() }], NOW, settings);
+
+    status.events = Default::default();
+    status.events.forgotten_before = Some(NOW);
+    let (engines, mut view) =
+        (&[EnginePoll { statuses: vec![status], ..EnginePoll::default() }], HealthState::default());
+    view.adopt_ended_runs(&monitor.ended_runs(), &engines[0]);
+    view.update(engines, NOW, settings);
+    let all = Facts { now: NOW, settings, state: &view, engines }.deployments();
+    assert_eq!(all[0].health.0[0].why, "ended with exit code 137 (SIGKILL)");
+}
+
+#[test]
 fn a_view_learns_a_forgotten_stop_from_a_monitor() {
     let settings = &HealthSettings::default();
     let poll = |status| [EnginePoll { statuses: vec![status], ..EnginePoll::default() }];
@@ -349,7 +369,7 @@ fn a_view_learns_a_forgotten_stop_from_a_monitor() {
     for (events, is_known) in [("90 start, 60 die:143", true), ("30 start, 20 die:143", false)] {
         let engines = &poll(DeploymentStatus { events: Default::default(), ..container(events) });
         let mut view = HealthState::default();
-        view.adopt_stopped_runs(&monitor.stopped_runs(), &engines[0]);
+        view.adopt_ended_runs(&monitor.ended_runs(), &engines[0]);
         view.update(engines, NOW, settings);
         let all = Facts { now: NOW, settings, state: &view, engines }.deployments();
         assert_eq!(all[0].health.0[0].why == "stopped by request", is_known, "{events}");
