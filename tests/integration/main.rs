@@ -120,6 +120,7 @@ mod scripts;
 mod secrets;
 mod seek;
 mod services;
+mod sessions;
 mod shaping;
 mod sidecar;
 mod sign_in;

@@ -2,11 +2,12 @@
 
 import { onCanvasChange, showCharts } from "../shared/charts";
 import { type Analysis, type Group, millis, type Report, type Tool, toAnalysis } from "../shared/data";
-import { byId, el, empty, fill, heading } from "../shared/dom";
+import { table, byId, el, empty, fill, heading } from "../shared/dom";
 import { callCoverage, facts, warnings } from "../shared/extent";
 import * as format from "../shared/format";
 import { showComparison, showErrors, showEvents } from "../shared/lists";
 import { shortName } from "../shared/names";
+import { showRelaySections } from "../shared/relay";
 import { search } from "../shared/search";
 import { select } from "../shared/selection";
 import { DEFAULT_ORDER, showTools } from "../shared/tools";
@@ -17,7 +18,7 @@ import { poll } from "./polling";
 import type { Coverage, RangeReport, Session } from "./protocol";
 import { hasSelection, keepingState } from "./refresh";
 import { ALL_TIME, currentView, go, goToRange, href, hrefWithFilters, periodOf, scopeOf, type View } from "./view";
-import { coverageNotes, link, loading, NO_ARCHIVE, NO_HISTORY, prose, table, withAttributes } from "./widgets";
+import { coverageNotes, link, loading, NO_ARCHIVE, NO_HISTORY, prose,  withAttributes } from "./widgets";
 
 const MIN_REFRESH_MS = 2000;
 const MAX_DEPLOYMENTS = 200;
@@ -60,19 +61,6 @@ function showDeployments({ deployments }: Report): void {
   fill("deployments", heading("Servers", note), table("Servers", titles, ["name", "number", "number", "number"], rows));
 }
 
-function showClients({ clients = [] }: Report): void {
-  if (clients.length === 0) return;
-  const rows = clients.map((row) => [
-    row.client ?? format.UNKNOWN,
-    ...[row.sessions, row.calls, row.errors].map(format.count),
-  ]);
-  fill(
-    "clients",
-    heading("Calls by client"),
-    table("Calls by client", ["Client", "Sessions", "Calls", "Failed"], ["name", "number", "number", "number"], rows),
-  );
-}
-
 function draw(analysis: Analysis, coverage: Coverage, view: View, session: Session): void {
   const { report, period, step } = analysis;
   const matches = search(select(analysis, {}), "");
@@ -110,8 +98,11 @@ function draw(analysis: Analysis, coverage: Coverage, view: View, session: Sessi
   drawTools();
   showErrors(matches, logLink);
   showEvents(matches);
+  showRelaySections(report, {
+    worstSession: ({ server, session: id }) =>
+      link(hrefWithFilters({ view: "server", server: view.server ?? [server], session: id }), "", id),
+  });
   if (view.view === "server") {
-    showClients(report);
     // The charts and the log say the same.
     for (const id of ["tools", "errors", "events"]) if (byId(id).querySelector(":scope > .empty")) fill(id);
   } else if (session.files) {

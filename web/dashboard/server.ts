@@ -1,6 +1,6 @@
 // One server: its findings, the log around the start of its trouble, and its details.
 
-import { button, byId, type Child, el, empty, fill, heading } from "../shared/dom";
+import { table, button, byId, type Child, el, empty, fill, heading } from "../shared/dom";
 import * as format from "../shared/format";
 import { containerButtons, silenceButton, silenceHint } from "./actions";
 import { get, hasStatus, serverPath } from "./api";
@@ -13,6 +13,7 @@ import type { Advice, HistoryKind, Reason, Row, Server, Session } from "./protoc
 import { update } from "./refresh";
 import { showReport } from "./report";
 import type { Key } from "./requests";
+import { prepareSessions, showSession } from "./sessions";
 import { showUsage } from "./usage";
 import { hrefWithFilters, including, periodOf, resolve, type View } from "./view";
 import {
@@ -25,7 +26,7 @@ import {
   preformatted,
   prose,
   stateBadge,
-  table,
+  
 } from "./widgets";
 
 const REFRESH_MS = 5000;
@@ -217,5 +218,7 @@ export function showServer(view: View, session: Session, signal: AbortSignal): v
     if (row?.calls !== undefined) fill("advice");
     return REFRESH_MS;
   });
-  showReport(view, session, signal);
+  const readSessions = prepareSessions(view, signal);
+  showSession(view, signal);
+  showReport(view, session, signal, ({ tools }) => tools.length > 0 && readSessions());
 }

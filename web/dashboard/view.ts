@@ -16,6 +16,8 @@ export type View = Scope &
     at?: string;
     /** The cursor of the opened line. */
     line?: string;
+    /** The id of the opened session. */
+    session?: string;
     compare?: boolean;
   };
 
@@ -63,6 +65,7 @@ export function currentView(): View {
       tool: text("tool"),
       frame: text("frame"),
     }),
+    session: view === "server" ? text("session") : undefined,
     at: text("at", isTime),
     line: text("line", (cursor) => isTime(timeOfCursor(cursor))),
     compare: parts.has("compare") && text("compare") !== "false",

@@ -41,14 +41,6 @@ export function coverageNotes({ starts, notes }: Coverage): HTMLElement[] {
 export const definitions = (pairs: [string, Child][]) =>
   el("dl", "", ...pairs.flatMap(([name, value]) => [el("dt", "", name), el("dd", "", value)]));
 
-/** A table that scrolls sideways if it must. Each column has a title and a class. */
-export function table(label: string, titles: string[], classes: string[], rows: Child[][]): HTMLElement {
-  const head = el("tr", "", ...titles.map((title, at) => el("th", classes[at], title)));
-  const body = rows.map((cells) => el("tr", "", ...cells.map((cell, at) => el("td", classes[at], cell))));
-  const content = el("table", "", el("thead", "", head), el("tbody", "", ...body));
-  return withAttributes(el("div", "table", content), { tabindex: "0", role: "group", "aria-label": label });
-}
-
 export function toast(text: string): void {
   const message = el("span", "", text);
   byId("toast").replaceChildren(message);

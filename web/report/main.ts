@@ -6,6 +6,7 @@ import { byId } from "../shared/dom";
 import * as format from "../shared/format";
 import { showComparison, showErrors, showEvents } from "../shared/lists";
 import { shortName } from "../shared/names";
+import { showRelaySections } from "../shared/relay";
 import { search } from "../shared/search";
 import { select, wholeBuckets } from "../shared/selection";
 import { showTools } from "../shared/tools";
@@ -66,6 +67,7 @@ function showSelection(): void {
   byId("range").classList.toggle("active", selection.range !== undefined);
   byId("range-error").textContent = "";
   showComparison(selection);
+  showRelaySections(report, { server, hasRange: selection.range !== undefined });
   drawCharts();
 }
 

@@ -35,6 +35,15 @@ export interface LoggedCause {
   successes: number;
 }
 
+interface ResultCost {
+  mean_bytes: number;
+  max_bytes: number;
+  mean_tokens: number;
+  tokens: number;
+}
+
+export type Loop = Required<Subject> & { sessions: number; repeats: number; tokens: number; session: string };
+
 export interface ContainerEvent {
   server: string;
   deployment: string;
@@ -67,15 +76,18 @@ export interface Report {
     errors?: number;
     coverage: { calls: boolean };
   }[];
-  tools: (Subject & Figures & { last_error?: string; logged?: LoggedCause; past_proxy?: number })[];
+  tools: (Subject & Figures & { last_error?: string; logged?: LoggedCause; past_proxy?: number; results?: ResultCost })[];
   error_groups: ErrorGroup[];
   exits: Exit[];
   crash_loops: { server: string; deployment: string; exits: number; first: string; last: string; cause?: string }[];
   changes: Change[];
-  start_problems?: { server: string; cause: string; count: number; last: string; over: boolean }[];
-  requests?: { server: string; method: string; requests: number; errors: number }[];
+  start_problems?: { server: string; cause: string; count: number; last: string; over: boolean; stderr?: string }[];
+  requests?: { server: string; method: string; requests: number; errors: number; p50_ms?: number; p95_ms?: number }[];
   clients?: { server: string; client?: string; sessions: number; calls: number; errors: number }[];
+  tool_lists?: { server: string; tools: number; bytes: number; tokens: number; unused: string[]; unused_tokens: number }[];
   tool_changes?: ToolChange[];
+  loops?: Loop[];
+  loops_unknown?: string;
   onset?: Subject & { timestamp: string; redeploy?: string };
   compare?: { against: string; new?: ErrorGroup[]; gone?: ErrorGroup[]; slower?: Slower[] };
 }

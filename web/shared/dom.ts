@@ -52,3 +52,11 @@ export function paged<T>(parent: HTMLElement, items: T[], first: number, row: (i
   show(first);
   return more;
 }
+
+/** A table that scrolls sideways if it must. Each column has a title and a class. */
+export function table(label: string, titles: string[], classes: string[], rows: Child[][]): HTMLElement {
+  const head = el("tr", "", ...titles.map((title, at) => el("th", classes[at], title)));
+  const body = rows.map((cells) => el("tr", "", ...cells.map((cell, at) => el("td", classes[at], cell))));
+  const content = el("table", "", el("thead", "", head), el("tbody", "", ...body));
+  return Object.assign(el("div", "table", content), { tabIndex: 0, role: "group", ariaLabel: label });
+}

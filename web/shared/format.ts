@@ -14,6 +14,12 @@ export const count = (value?: number) => (value === undefined ? UNKNOWN : groupe
 export const plural = (value: number, noun: string) => `${count(value)} ${noun}${value === 1 ? "" : "s"}`;
 export const subject = ({ server, tool }: Subject) => shortName(server) + (tool === undefined ? "" : `/${tool}`);
 
+export function bytes(size?: number): string {
+  if (size === undefined) return UNKNOWN;
+  const power = Math.min(4, Math.floor(Math.log2(Math.max(1, size)) / 10));
+  return `${short(size / 1024 ** power)} ${["B", "KiB", "MiB", "GiB", "TiB"][power]}`;
+}
+
 export function percent(share?: number): string {
   if (share === undefined) return UNKNOWN;
   return share > 0 && share < 0.0005 ? "<0.1%" : `${short(share * 100)}%`;

@@ -133,3 +133,27 @@ pub const LISTED_TOOLS: &str = "mcpp.response.tools";
 pub const NEWER_REVISION: &str = "mcpp.response.revision";
 /// The first revision of MCP without a handshake and sessions.
 pub const STATELESS_REVISION: &str = "2026-07-28";
+
+/// The fields in which records have a call's session. A relay writes the first, with a [`session_hash`].
+pub const SESSION_FIELDS: [&str; 7] = [
+    "mcp.session.id",
+    "mcp_session_id",
+    "mcp-session-id",
+    "mcpSessionId",
+    "session.id",
+    "session_id",
+    "sessionId",
+];
+/// Marks a relay's line whose session the protocol does not state.
+pub const INFERRED_SESSION: &str = "mcpp.session.inferred";
+/// A pause of this length ends an inferred session.
+pub const SESSION_PAUSE: std::time::Duration = std::time::Duration::from_mins(30);
+/// The keyed hash of a call's arguments in a relay's line.
+pub const ARGUMENTS_HASH: &str = "mcpp.arguments.hash";
+/// The keyed hash of its result.
+pub const RESULT_HASH: &str = "mcpp.result.hash";
+
+/// What mcpp shows of the hash of a session's id: 12 hexadecimal digits. The id itself lets others use the session.
+pub fn session_hash(hash: u64) -> String {
+    format!("{:012x}", hash >> 16)
+}

@@ -33,7 +33,7 @@ mod sanitize;
 mod short_names;
 pub mod table;
 
-pub use call_line::{CallLine, http_status};
+pub use call_line::{CallLine, http_status, result_text};
 pub use printer::{DisplayZone, Printer};
 pub use quantities::{BARS, UNKNOWN, bytes, duration, percent, time_span};
 pub use sanitize::{blank_controls, clean};
@@ -195,7 +195,11 @@ impl Human {
                 !is_relayed || RELAYED_KEYS.contains(&key) || tool.is_none() && REQUEST_KEYS.contains(&key)
             };
             for pair in batch.record_fields(row).iter().filter(|pair| is_shown(batch.text.stored(pair.key))) {
-                if !is_unwrapped || !is_service_metadata(batch, row, pair) {
+                if is_relayed
+                    && let Some(name) = batch.text.stored(pair.key).strip_prefix(b"gen_ai.tool.call.")
+                {
+                    self.write_excerpt(name, batch.cell_value(pair.value), out);
+                } else if !is_unwrapped || !is_service_metadata(batch, row, pair) {
                     self.write_field(batch, row, pair, message, out);
                 }
             }
@@ -234,6 +238,22 @@ impl Human {
             done = found.end();
         }
         out.extend_from_slice(&text.as_bytes()[done..]);
+    }
+
+    /// Appends the start of a call's arguments or result, so that the call takes one line.
+    fn write_excerpt(&self, name: &[u8], value: Value<'_>, out: &mut Vec<u8>) {
+        const COLUMNS: usize = 40;
+        let mut json = Vec::new();
+        write_value(value, &mut json);
+        let text = if name == b"result" { result_text(&json) } else { blank_controls(&clean(&json, true)) };
+
+        let signs = if self.is_unstyled { 1 } else { 2 };
+        out.extend_from_slice(&[b' ', mark::DIM][..signs]);
+        out.extend_from_slice(name);
+        out.extend_from_slice(&[b'=', mark::PLAIN][..signs]);
+        // A search must show what it has found.
+        let is_found = self.highlight.iter().any(|regex| regex.is_match(&text));
+        self.write_highlighted(&if is_found { text } else { table::truncate_end(&text, COLUMNS) }, out);
     }
 
     /// Appends a field as ` key=value`, unless it already appears in the message.

@@ -13,14 +13,15 @@ use hyper::StatusCode;
 
 use super::LogOptions;
 use super::call_table::{
-    AccessRequest, Call, CallEnd, CallEvent, Channel, MAX_TEXT, Notice, Reporter, Scope, ServerExit, masked,
+    AccessRequest, Call, CallEnd, CallEvent, CallSession, Channel, MAX_TEXT, Notice, Reporter, ServerExit,
+    masked,
 };
 use super::log_queue::{ATOMIC_WRITE, LogQueue};
 use super::scanner::MAX_TOOL_BYTES;
 use crate::base::event::time::TimeWriter;
 use crate::base::event::tool_calls::{
-    ABOUT_INPUT, ERROR_MARK, LISTED_TOOLS, LOCKED_OUT, NAME_MAX, NEWER_REVISION, TIMED_OUT, TOLERATED,
-    VIOLATION,
+    ABOUT_INPUT, ARGUMENTS_HASH, ERROR_MARK, INFERRED_SESSION, LISTED_TOOLS, LOCKED_OUT, NAME_MAX,
+    NEWER_REVISION, RESULT_HASH, TIMED_OUT, TOLERATED, VIOLATION, session_hash,
 };
 use crate::base::event::{ErrorClass, Nanos, unix_now};
 use crate::base::lexer::escape::escape_into;
@@ -32,7 +33,7 @@ use crate::mcp::calls::conversation::starts::{
 };
 use crate::mcp::calls::tool_lists::{ChangeKind, MAX_LISTED_TOOLS, ToolChange, ToolList};
 
-/// Maximum escaped length of a short value. Three of them, two names and three texts leave 800 bytes for the rest.
+/// Maximum escaped length of a short value. A call's arguments come last, and get the room that the other values leave.
 const MAX_SHORT: usize = 96;
 
 /// The escaped length at which a line of a tool list takes no further tool. The longest digest still fits.
@@ -55,6 +56,8 @@ pub struct CallLog {
     transport: Transport,
     /// Makes `mcpp.call` unique among the processes that share a log.
     process_id: u32,
+    /// The key of the hashes in the lines. It is random, and never leaves the process.
+    key: RandomState,
     time: TimeWriter,
     /// The time of the next lines, in place of the system's.
     pub simulated_time: Option<Nanos>,
@@ -122,6 +125,7 @@ impl CallLog {
             options,
             transport,
             process_id,
+            key: RandomState::new(),
             time: TimeWriter::default(),
             simulated_time: None,
         };
@@ -323,9 +327,15 @@ impl CallLog {
     fn add_request(&self, line: &mut Line, call: &Call) {
         line.text("jsonrpc.request.id", &call.id, MAX_SHORT);
         line.text("mcp.protocol.version", call.peer.version.as_deref().unwrap_or_default(), MAX_SHORT);
-        if let Scope::Session(hash) = call.scope {
-            line.word("mcp.session.id", format_args!("{:012x}", hash >> 16));
+        match call.session {
+            Some(CallSession::Stated(hash)) => line.word("mcp.session.id", session_hash(hash)),
+            Some(own) => line.word("mcp.session.id", session_hash(self.key.hash_one(own))),
+            None => {}
         }
+        if let Some(CallSession::Inferred(_)) = call.session {
+            line.raw(INFERRED_SESSION, true);
+        }
+        line.text("user.id", call.user.as_deref().unwrap_or_default(), MAX_SHORT);
         line.word("network.transport", if self.transport == Transport::Stdio { "pipe" } else { "tcp" });
         if let Some(address) = call.address {
             line.word("client.address", address);
@@ -336,8 +346,15 @@ impl CallLog {
             line.word("trace_id", format_args!("{id:032x}"));
         }
         if call.is_tool_call() {
-            line.text("gen_ai.tool.call.arguments", &call.arguments, MAX_TEXT);
+            const KEY: &str = "gen_ai.tool.call.arguments";
+            self.add_hash(line, ARGUMENTS_HASH, call.arguments_hash);
+            let room = ATOMIC_WRITE.saturating_sub(line.0.len() + KEY.len() + r#","":""}"#.len() + 2);
+            line.text(KEY, &call.arguments, room.min(MAX_TEXT));
         }
+    }
+
+    fn add_hash(&self, line: &mut Line, key: &str, hash: u64) {
+        line.word(key, format_args!("{:016x}", self.key.hash_one((key, hash))));
     }
 }
 
@@ -419,6 +436,9 @@ impl Reporter for CallLog {
                 CallEvent::Ended(end) => {
                     add_outcome(&mut line, end, self.options.errors);
                     add_marks(&mut line, call, end);
+                    if let Some(hash) = end.response.and_then(|response| response.result_hash) {
+                        self.add_hash(&mut line, RESULT_HASH, hash);
+                    }
                     let result = end.response.map(|response| masked(&response.excerpt));
                     line.text("gen_ai.tool.call.result", &result.unwrap_or_default(), MAX_TEXT);
                 }

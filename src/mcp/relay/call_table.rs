@@ -39,7 +39,8 @@ pub use handshake::ServerExit;
 use listing::Lists;
 use progress::CallProgress;
 use refusals::Refusal;
-use sessions::Session;
+pub use sessions::CallSession;
+use sessions::{InferredSessions, Session};
 use verdicts::ListedSchemas;
 
 /// Age at which an open call is reported as running.
@@ -97,6 +98,10 @@ pub struct Channel {
     pub is_endpoint: bool,
     /// The client's address.
     pub address: Option<IpAddr>,
+    /// The user that a trusted proxy has named.
+    pub user: Option<Arc<str>>,
+    /// The hash of the header `User-Agent`.
+    pub agent: u64,
     /// The header `MCP-Protocol-Version`.
     pub version: Option<Arc<str>>,
     /// The trace id in the header `traceparent`.
@@ -153,6 +158,12 @@ pub struct Call {
     pub peer: Peer,
     /// The client's address.
     pub address: Option<IpAddr>,
+    /// See [`Channel::user`].
+    pub user: Option<Arc<str>>,
+    /// Every tool call has one.
+    pub session: Option<CallSession>,
+    /// See [`Message::arguments_hash`].
+    pub arguments_hash: u64,
     /// The trace that the call is part of.
     pub trace_id: Option<u128>,
     /// Length of the request in bytes.
@@ -321,6 +332,9 @@ pub struct CallTable<R> {
     calls: BTreeMap<u64, Call>,
     links: BTreeSet<(Link, u64)>,
     sessions: BTreeMap<Scope, Session>,
+    inferred: InferredSessions,
+    /// The number of a stdio server's handshakes. Each begins a session.
+    handshakes: u64,
     /// The last reported number of open sessions and its time, unless it was 0.
     reported_sessions: Option<(usize, Instant)>,
     lists: Lists,
@@ -359,6 +373,8 @@ impl<R: Reporter> CallTable<R> {
             calls: BTreeMap::new(),
             links: BTreeSet::new(),
             sessions: BTreeMap::new(),
+            inferred: InferredSessions::default(),
+            handshakes: 0,
             reported_sessions: None,
             lists: Lists::default(),
             schemas: ListedSchemas::default(),
@@ -388,6 +404,7 @@ impl<R: Reporter> CallTable<R> {
         }
         match (&message.method[..], &message.id) {
             (b"initialize", Some(_)) => {
+                self.handshakes += 1;
                 let peer = Peer { client: label(&message.client), version: label(&message.version) };
                 self.remember(channel.scope, Session { exchange: channel.exchange, peer, last_seen });
             }
@@ -714,6 +731,7 @@ impl<R: Reporter> CallTable<R> {
                 .or_else(|| channel.version.clone())
                 .or_else(|| known?.version.clone()),
         };
+        let session = self.session_of(channel, &peer, message, now);
         self.last_serial += 1;
         let mut call = Call {
             serial: self.last_serial,
@@ -733,6 +751,9 @@ impl<R: Reporter> CallTable<R> {
             scope: channel.scope,
             peer,
             address: channel.address,
+            user: channel.user.clone(),
+            session,
+            arguments_hash: message.arguments_hash,
             trace_id: trace_id(&message.traceparent).or(channel.trace_id),
             request_size: message.size,
             arguments: masked(&message.excerpt),

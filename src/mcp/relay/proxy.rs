@@ -80,6 +80,8 @@ pub struct ProxyOptions {
     pub host: Option<HostRewrite>,
     /// The reverse proxies whose `X-Forwarded-For` names the client.
     pub trusted_proxies: Vec<IpNet>,
+    /// The header in which those proxies name the user.
+    pub user_header: Option<hyper::header::HeaderName>,
     /// The server's command; empty if it runs elsewhere.
     pub command: Vec<OsString>,
 }
@@ -173,7 +175,8 @@ impl Proxy {
             headers::is_websocket(request.headers()).then(|| hyper::upgrade::on(&mut request));
         let (mut head, body) = request.into_parts();
         let address = headers::client_address(peer.ip(), &head.headers, &self.options.trusted_proxies);
-        let from = Requester::new(address, &head.headers);
+        let from =
+            Requester::new(address, headers::user(peer.ip(), &head.headers, &self.options), &head.headers);
         let (is_post, host) = (head.method == Method::POST, requested_host(&head));
         if let Err(refusal) = headers::prepare_request(&mut head, &self.options) {
             let status = refusal.status();
@@ -183,7 +186,7 @@ impl Proxy {
         }
         let is_compressed = headers::is_compressed(&head.headers);
         let is_stream = asks_for_stream(&head);
-        let exchange = Exchange::begin(self, from, &head);
+        let exchange = Exchange::begin(self, &from, &head);
         let body = RequestBody::new(body, exchange.clone());
         let mut response = match self.client.send(Request::from_parts(head, body.clone()), peer).await {
             Ok(response) => response,

@@ -6,6 +6,7 @@
 //!
 //! It does not validate, but keeps a short message's text for that. Text that cannot be a message is ignored until [`Scanner::reset`].
 
+mod digest;
 mod tools_page;
 
 use std::ops::RangeInclusive;
@@ -18,6 +19,7 @@ use crate::base::event::ErrorClass;
 use crate::base::lexer::escape::unescape_into;
 use crate::base::lexer::sse::append_up_to;
 use crate::base::lexer::{json, json_string};
+use digest::{PieceHash, ValueHash};
 pub use tools_page::{MAX_TOOL_BYTES, ToolsPage};
 
 /// Bytes kept of a scalar: the 400 characters that classify an error, even if each is a `\u` escape.
@@ -69,6 +71,10 @@ pub struct Message {
     pub task: TaskState,
     /// The start of `params.arguments` or `result` as written, if the scanner keeps excerpts.
     pub excerpt: Vec<u8>,
+    /// The hash of `params.arguments`, whatever the order of members. It is 0 if there are none.
+    pub arguments_hash: u64,
+    /// The hash of `result` as written.
+    pub result_hash: Option<u64>,
     /// Length in bytes.
     pub size: u64,
     /// The whole message, unless it is too long.
@@ -310,8 +316,11 @@ pub struct Scanner {
     skipped: usize,
     /// The meaning of the next value in an object; `None` while a key is expected.
     next: Option<Member>,
-    /// The depth at which the excerpt ends, while one is being copied.
+    /// The depth at which the arguments or the result end, while they pass.
     excerpt_depth: Option<usize>,
+    /// The hash of whichever passes.
+    arguments: Option<ValueHash>,
+    result: Option<PieceHash>,
     /// The text of the current element of `result.tools`, while one is being copied.
     tool: Option<Vec<u8>>,
     /// Stream offsets of the current piece and of the current message.
@@ -332,7 +341,7 @@ impl Scanner {
     pub fn reset(&mut self) {
         (self.token, self.skipped, self.next, self.excerpt_depth) = (Token::None, 0, None, None);
         self.open.clear();
-        self.tool = None;
+        (self.tool, self.arguments, self.result) = (None, None, None);
         self.documents = 0;
     }
 
@@ -363,11 +372,11 @@ impl Scanner {
             if self.token != Token::None {
                 break;
             }
-            let is_skipping = self.skipped > 0;
+            let (is_skipping, is_hashing) = (self.skipped > 0, self.arguments.is_some());
             let begins_token = |byte: &u8| match byte {
                 b'"' | b'{' | b'[' | b'}' | b']' => true,
                 b',' | b':' | b' ' | b'\t' | b'\r' | b'\n' => false,
-                _ => !is_skipping,
+                _ => !is_skipping || is_hashing && is_in_literal(*byte),
             };
             let Some(distance) = piece[at..].iter().position(begins_token) else { break };
             at += distance;
@@ -380,12 +389,20 @@ impl Scanner {
                     if self.open_container(bracket == b'{', self.piece_offset + at as u64) {
                         excerpt_start = at;
                     }
+                    if let Some(hash) = &mut self.arguments {
+                        hash.open(bracket == b'{');
+                    }
                 }
                 b'}' | b']' => {
                     let closed = self.close_container();
                     if self.excerpt_depth == Some(self.open.len() + self.skipped) {
-                        append_up_to(&mut self.message.excerpt, &piece[excerpt_start..=at], MAX_EXCERPT);
+                        let last = &piece[excerpt_start..=at];
+                        self.keep_excerpt(last);
+                        self.message.result_hash = self.result.take().map(|mut hash| hash.finish(last));
                         self.excerpt_depth = None;
+                    }
+                    if let Some(hash) = self.arguments.as_mut().and_then(ValueHash::close) {
+                        (self.message.arguments_hash, self.arguments) = (hash, None);
                     }
                     if let Some(mut text) = self.tool.take_if(|_| self.skipped == 0) {
                         append_up_to(&mut text, &piece[tool_start..=at], MAX_TOOL_BYTES);
@@ -405,7 +422,10 @@ impl Scanner {
             at += 1;
         }
         if self.excerpt_depth.is_some() {
-            append_up_to(&mut self.message.excerpt, &piece[excerpt_start..], MAX_EXCERPT);
+            self.keep_excerpt(&piece[excerpt_start..]);
+        }
+        if let Some(hash) = &mut self.result {
+            hash.push(&piece[excerpt_start..]);
         }
         if let Some(text) = &mut self.tool {
             append_up_to(text, &piece[tool_start..], MAX_TOOL_BYTES);
@@ -414,6 +434,12 @@ impl Scanner {
             self.keep_text(piece);
         }
         self.piece_offset += piece.len() as u64;
+    }
+
+    fn keep_excerpt(&mut self, part: &[u8]) {
+        if self.keeps_excerpts {
+            append_up_to(&mut self.message.excerpt, part, MAX_EXCERPT);
+        }
     }
 
     /// Adds the part of the current message that is in the start of the current piece.
@@ -453,10 +479,11 @@ impl Scanner {
             Member::Error(owner) => self.message.answer_of(owner).is_rpc_error = true,
             _ => {}
         }
-        let is_excerpt =
-            self.keeps_excerpts && matches!(member, Member::Arguments | Member::Result(Owner::Message));
+        let is_excerpt = matches!(member, Member::Arguments | Member::Result(Owner::Message));
         if is_excerpt {
             self.excerpt_depth = Some(self.open.len());
+            self.arguments = (member == Member::Arguments).then(ValueHash::default);
+            self.result = (member != Member::Arguments).then(PieceHash::default);
         }
         match if is_object { member.has_children() } else { member.element().is_some() } {
             true => self.open.push(member),
@@ -500,6 +527,7 @@ impl Scanner {
         if self.skipped == 0 {
             append_up_to(&mut self.scalar, &rest[..end.unwrap_or(rest.len())], MAX_SCALAR);
         }
+        self.hash_scalar(rest, end, true);
         let Some(end) = end else {
             self.token = if at > rest.len() { Token::Escape } else { Token::String };
             return rest.len();
@@ -510,7 +538,8 @@ impl Scanner {
 
     /// Returns the number of bytes that belong to the literal.
     fn continue_literal(&mut self, rest: &[u8]) -> usize {
-        let end = rest.iter().position(|byte| !byte.is_ascii_alphanumeric() && !b"+-.".contains(byte));
+        let end = rest.iter().position(|byte| !is_in_literal(*byte));
+        self.hash_scalar(rest, end, false);
         append_up_to(&mut self.scalar, &rest[..end.unwrap_or(rest.len())], MAX_SCALAR);
         match end {
             Some(_) if self.scalar.is_empty() => self.token = Token::Invalid,
@@ -518,6 +547,15 @@ impl Scanner {
             None => {}
         }
         end.unwrap_or(rest.len())
+    }
+
+    /// Hashes the part of an argument's scalar that is in `rest`. `end` is its end, unless it continues.
+    fn hash_scalar(&mut self, rest: &[u8], end: Option<usize>, is_string: bool) {
+        let Some(hash) = &mut self.arguments else { return };
+        match end {
+            Some(end) => hash.end_scalar(&rest[..end], is_string),
+            None => hash.scalar.push(rest),
+        }
     }
 
     fn end_scalar(&mut self, is_string: bool) {
@@ -535,6 +573,10 @@ impl Scanner {
             (None, _) => self.token = Token::Invalid,
         }
     }
+}
+
+fn is_in_literal(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'-' | b'.')
 }
 
 impl Message {

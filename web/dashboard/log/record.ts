@@ -88,7 +88,9 @@ export class RecordPane {
     if (!this.hasHistory) return;
     try {
       await sleep(DEBOUNCE_MS);
-      const { text, marks, tree } = await read();
+      const { text, marks, tree, session } = await read();
+      const ofSession = href({ view: "server", server: [server], session, at: line.time });
+      if (session) actions.append(link(ofSession, "button", "Show session"));
       whole = text;
       if (text !== line.text || marks.length > 0) body.replaceChildren(inParts(text, FIRST_PART, marks));
       fields.replaceChildren(...fieldTree(tree.map(inPageZone)));

@@ -11,7 +11,7 @@ import { RecentIds } from "../../dashboard/log/recent";
 import type { Lines } from "../../dashboard/protocol";
 import { across, assertAccessible, launch, texts, type } from "../chromium";
 import { linkTo, loaded, navigate, shows, visit } from "./page";
-import { binary, eventually, Testbed } from "./testbed";
+import { binary, eventually, Testbed, TIMEOUT_MS } from "./testbed";
 
 const SAMPLES = resolve("../fixtures/samples");
 const LINES = 3000;
@@ -182,11 +182,34 @@ test("a copy of the cookie ends with its session", () =>
     const cookie = (await page.context().cookies()).map(({ name, value }) => `${name}=${value}`).join("; ");
     const status = async () => (await fetch(`${dashboard.url}api/session`, { headers: { cookie } })).status;
     assert.equal(await status(), 200);
+    const stream = await fetch(`${dashboard.url}api/stream`, { headers: { cookie }, signal: AbortSignal.timeout(TIMEOUT_MS) });
 
     await page.getByRole("button", { name: "Sign out" }).click();
     await shows(page, "h1", /^Sign in$/);
     assert.equal(await status(), 401);
+    assert.match(await stream.text(), /^event:/);
   }));
+
+test("a loop, the list and a call in the log lead to a session", async () => {
+  const kb = await serve(bed.write("kb.log", readFileSync("../fixtures/kb.log", "utf8")));
+  const cause = /✗ search.*×6, same arguments.*\n\s+WARN archive replica db:5433 unreachable/;
+  await visit(browser, linkTo(kb), async (page) => {
+    await shows(page, "#results", /get_article387 KiB/);
+    await page.locator("#loops a").first().click();
+    await shows(page, "#session pre", cause);
+    await assertAccessible(page);
+
+    await shows(page, "#sessions tbody", /carol.*alice.*bob/s);
+    await page.getByRole("link", { name: "c41d09a7" }).click();
+    await shows(page, "#session pre", /cursor, bob/);
+    await page.getByRole("button", { name: "With failures" }).click();
+    await shows(page, "#sessions tbody", /^59ee1e70claude-aialice(?!.*bob)/s);
+
+    await page.locator("#log .line", { hasText: "whoami" }).click();
+    await page.getByRole("link", { name: "Show session" }).click();
+    await shows(page, "#session pre", cause);
+  });
+});
 
 test("levels, values and the histogram narrow the lines", () =>
   open("view=logs", async (page) => {

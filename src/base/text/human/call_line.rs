@@ -1,12 +1,16 @@
 //! The one-line summary of a tool call: outcome, tool, duration and reason.
 
+use std::sync::LazyLock;
+
+use regex::bytes::Regex;
 use serde::{Deserialize, Serialize};
 use unicode_width::UnicodeWidthStr;
 
 use crate::base::event::{Event, Field, Value};
+use crate::base::lexer::escape::unescape_into;
 use crate::base::text::template::write_value;
 
-use super::{ONE_LINE, ToolSummary, clean, duration, failure_reason, mark, write_header};
+use super::{ONE_LINE, ToolSummary, blank_controls, clean, duration, failure_reason, mark, write_header};
 
 /// Columns that tool names are padded to.
 const NAME_WIDTH: usize = 16;
@@ -32,6 +36,21 @@ pub struct CallLine {
     pub running: bool,
     /// Why the call failed, in one sanitised line; empty if unknown.
     pub reason: String,
+}
+
+/// The first text in the logged start of a result, or else its JSON, as one sanitised line.
+pub fn result_text(json: &[u8]) -> String {
+    static TEXT: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r#"(?-u)\A\{.*?"content": ?\[.*?"text": ?"((?:[^"\\]|\\.)*)"#)
+            .expect("the pattern is valid")
+    });
+
+    let mut text = Vec::new();
+    match TEXT.captures(json) {
+        Some(found) => unescape_into(&found[1], &mut text),
+        None => text.extend_from_slice(json),
+    }
+    Vec::from_iter(blank_controls(&clean(&text, true)).split_whitespace()).join(" ")
 }
 
 /// The HTTP status in a proxy's line.

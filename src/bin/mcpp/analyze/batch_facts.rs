@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::client_starts::{ClientLine, is_client_log};
 use super::error_text::ErrorText;
 use super::history::{ContainerEvent, LineKind};
+use super::sessions::CallRecords;
 use super::timeline::{TimeSpan, Timeline};
 use mcpp::base::event::{Batch, Cell, Event, Level, NO_TIME, Nanos, RowFlags, SharedOrigin};
 use mcpp::base::text::human::failure_reason;
@@ -30,6 +31,7 @@ pub struct BatchFacts {
     pub(super) damaged: u64,
     pub(super) gaps: u64,
     pub(super) calls: Vec<CallFact>,
+    pub(super) comparable_calls: CallRecords,
     pub(super) errors: Vec<ErrorFact>,
     /// Lines on stderr without a level: origin, time and text.
     pub(super) stderr: Vec<(usize, Nanos, String)>,
@@ -97,6 +99,7 @@ impl BatchFacts {
             let tool = self.push_name(event.tool(batch, &mut scratch));
             let time = Some(times[event.index]).filter(|time| *time != NO_TIME);
             self.calls.push(CallFact { origin, tool, time, event });
+            self.comparable_calls.add_if_comparable(batch, &event);
             failed.extend(event.error.map(|_| event.index));
         });
         let mut relayed = Vec::new();

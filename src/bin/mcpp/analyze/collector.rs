@@ -3,25 +3,16 @@
 //! Lanes reduce each batch to [`BatchFacts`] in parallel, and add them to one shared [`Totals`]. Memory therefore does not
 //! grow with the number of lanes.
 
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::watch;
 
 use super::batch_facts::BatchFacts;
+use super::log_name::log_name;
 use super::totals::Totals;
 use mcpp::base::event::Batch;
 use mcpp::base::event::reducer::Reducer;
 use mcpp::pipeline::sinks::shared::SummarySink;
-
-/// The name of a batch's log, which is the server of records without one. A file's is relative to the working directory.
-pub fn log_name(batch: &Batch) -> &str {
-    static WORKING_DIR: LazyLock<String> = LazyLock::new(|| {
-        std::env::current_dir().map(|dir| dir.join("").display().to_string()).unwrap_or_default()
-    });
-
-    let name = batch.partition.server_name();
-    name.strip_prefix(&*WORKING_DIR).unwrap_or(name)
-}
 
 /// Counts the records of one period. Clones share their totals.
 #[derive(Clone)]

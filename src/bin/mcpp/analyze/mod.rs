@@ -1,4 +1,4 @@
-//! Answers about recorded logs: `mcpp analyze`, `mcpp query` and `mcpp analyze-performance`, and beside them `mcpp benchmark`.
+//! Answers about recorded logs: `mcpp analyze`, `mcpp query`, `mcpp sessions` and `mcpp analyze-performance`, and beside them `mcpp benchmark`.
 //! It uses the library and the [watcher](crate::watch).
 //!
 //! * No count depends on the order of the records or on the number of lanes. Only the evidence for a cause needs a call's
@@ -24,9 +24,11 @@ pub mod group_selector;
 mod history;
 pub mod html;
 mod lifecycle;
+pub mod log_name;
 pub mod performance;
 pub mod query;
 pub mod report;
+pub mod sessions;
 pub mod text;
 pub mod timeline;
 pub mod totals;

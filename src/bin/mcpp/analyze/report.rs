@@ -82,6 +82,12 @@ pub struct Report {
     /// By time.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub tool_changes: Vec<ToolChangeRow>,
+    /// The most wasteful first. They need a relay's lines, or spans with arguments.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub loops: Vec<LoopRow>,
+    /// Why the loops could not be found.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub loops_unknown: Option<String>,
     /// The start of the clearest rise in failed calls.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub onset: Option<Onset>,
@@ -184,6 +190,23 @@ pub struct ResultCost {
     pub mean_tokens: u64,
     /// The sum in tokens.
     pub tokens: u64,
+}
+
+/// A tool that sessions call again and again, with the same arguments and the same outcome.
+#[derive(Debug, Default, Serialize)]
+pub struct LoopRow {
+    /// Its server.
+    pub server: String,
+    /// Its name.
+    pub tool: String,
+    /// The sessions that do so.
+    pub sessions: u64,
+    /// Their wasted calls.
+    pub repeats: u64,
+    /// The estimated tokens of those requests and responses.
+    pub tokens: u64,
+    /// The id of the session that has wasted most.
+    pub session: String,
 }
 
 /// Failed starts or handshakes with one cause.

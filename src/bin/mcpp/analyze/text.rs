@@ -47,7 +47,7 @@ fn section(title: &str, header: &'static [&'static str], left: usize, rows: Vec<
 
 /// Writes times with as much of the date as the period needs.
 #[derive(Clone, Copy)]
-struct Clock(Option<(Nanos, Nanos)>, DefaultZone);
+pub(super) struct Clock(pub Option<(Nanos, Nanos)>, pub DefaultZone);
 
 impl Clock {
     fn time(self, Timestamp(time): Timestamp) -> String {
@@ -60,7 +60,7 @@ impl Clock {
         self.1.show(time).format(format).to_string()
     }
 
-    fn range(self, first: Option<Timestamp>, last: Option<Timestamp>) -> String {
+    pub(super) fn range(self, first: Option<Timestamp>, last: Option<Timestamp>) -> String {
         let Some((first, last)) = first.zip(last) else { return UNKNOWN.to_owned() };
         let is_one_day = self.1.show(first.0).date_naive() == self.1.show(last.0).date_naive();
         let end = if is_one_day { Clock(Some((first.0, last.0)), self.1) } else { self }.time(last);
@@ -142,6 +142,7 @@ fn headlines(report: &Report, top: usize) -> Vec<String> {
             "{name}: {failures} of clients that go past the proxy; their successes are unknown"
         ));
     }
+    lines.extend(report.loops_unknown.as_ref().map(|cause| format!("Loops are unknown: {cause}")));
     if let Some(bars) = sparkline(report) {
         lines.push(format!("failed {bars}{}", onset(report).unwrap_or_default()));
     }
@@ -361,12 +362,27 @@ fn sections(report: &Report, top: usize) -> Vec<Section> {
     let logged = report.tools.iter().filter_map(|tool| {
         Some(vec![subject(&tool.server, tool.tool.as_deref()), tool.logged.as_ref()?.to_string()])
     });
+    let circles = report.loops.iter().map(|row| {
+        let figures = [row.sessions, row.repeats, row.tokens].map(grouped);
+        [
+            &[subject(&row.server, Some(&row.tool))],
+            &figures[..],
+            &[format!("mcpp sessions --id {}", row.session)],
+        ]
+        .concat()
+    });
     let [outputs, tool_changes, requests, clients, lists, results] = relay_sections(report);
     let tables = [
         outputs,
         tool_changes,
         tools("TOOLS, worst first", &report.tools),
         section("LOGGED WITH THE FAILURES", &["tool", "line"], 1, logged.collect()),
+        section(
+            "LOOPS: repeated calls with the same outcome",
+            &["tool", "sessions", "repeats", "tokens", "worst session"],
+            1,
+            circles.collect(),
+        ),
         section("ERRORS", &["where", "when", "count", "pattern"], 2, groups(false)),
         section("TRACEBACKS", &["where", "when", "count", "exception (last own frame)"], 2, groups(true)),
         section("CRASH LOOPS", &["deployment", "when", "exits", "cause"], 2, loops.collect()),
@@ -382,7 +398,7 @@ fn sections(report: &Report, top: usize) -> Vec<Section> {
 }
 
 /// Log text on one line, without control characters.
-fn one_line(text: &str) -> String {
+pub(super) fn one_line(text: &str) -> String {
     blank_controls(&clean(text.as_bytes(), true))
 }
 

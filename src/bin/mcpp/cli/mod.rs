@@ -41,6 +41,7 @@ mod rules_files;
 pub mod run;
 mod run_report;
 mod server_flags;
+pub mod sessions;
 mod signals;
 pub mod spool;
 pub mod status;
@@ -110,6 +111,8 @@ enum CliCommand {
     Analyze(Box<analyze::AnalyzeArgs>),
     /// Filter, group and sort log records with a query.
     Query(Box<query::QueryArgs>),
+    /// List the sessions of clients, or show the calls of one.
+    Sessions(Box<sessions::SessionsArgs>),
     /// Print a ready-made pipeline file.
     Init(init::InitArgs),
     /// Run a pipeline file.
@@ -204,7 +207,7 @@ impl CliCommand {
             // Log entries would block on a stalled stderr, and split the server's lines.
             CliCommand::Wrap(_) | CliCommand::Proxy(_) => "off",
             // `logs` reports unmatched targets itself.
-            CliCommand::Logs(_) | CliCommand::Analyze(_) | CliCommand::Query(_) => {
+            CliCommand::Logs(_) | CliCommand::Analyze(_) | CliCommand::Query(_) | CliCommand::Sessions(_) => {
                 "warn,mcpp::sources::docker::unmatched=off"
             }
             CliCommand::Run(_) => "warn,mcpp::status=info",
@@ -228,6 +231,7 @@ impl CliCommand {
                 | Metrics(_)
                 | Monitor(_)
                 | CliCommand::Query(_)
+                | CliCommand::Sessions(_)
                 | Run(_)
                 | Status(_)
                 | Test(_)
@@ -303,6 +307,7 @@ fn dispatch(cli: Cli) -> CommandResult {
         Some(CliCommand::Logs(args)) => logs::run(&args),
         Some(CliCommand::Analyze(args)) => analyze::run(&args),
         Some(CliCommand::Query(args)) => query::run(&args),
+        Some(CliCommand::Sessions(args)) => sessions::run(&args),
         Some(CliCommand::Run(args)) => run::run(&args),
         Some(CliCommand::Check(args)) => check::run(&args, &cli.global.rules),
         Some(CliCommand::Test(args)) => test::run(&args),

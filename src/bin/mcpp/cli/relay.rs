@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use hyper::header::HeaderName;
 use hyper::http::uri::Authority;
 use ipnet::IpNet;
 
@@ -88,11 +89,25 @@ pub struct ProxyArgs {
     /// Take the client's address from X-Forwarded-For if a request comes from this address or network; repeatable.
     #[arg(long, value_name = "NETWORK", value_parser = parse_network)]
     trusted_proxy: Vec<IpNet>,
+    /// Log the user that a trusted proxy names in this header, such as X-Forwarded-User.
+    #[arg(long, value_name = "NAME", requires = "trusted_proxy", value_parser = parse_user_header)]
+    user_header: Option<HeaderName>,
     #[command(flatten)]
     log: CallLogFlags,
     /// Start the server with this program and arguments, and exit when it does.
     #[arg(value_name = "COMMAND", last = true)]
     command: Vec<OsString>,
+}
+
+fn parse_user_header(text: &str) -> Result<HeaderName, &'static str> {
+    let name =
+        HeaderName::try_from(text).map_err(|_| "expected a header's name, such as X-Forwarded-User")?;
+    if matches!(name.as_str(), "authorization" | "proxy-authorization" | "cookie" | "mcp-session-id") {
+        return Err(
+            "this header has credentials, which are never logged; let the proxy name the user in another",
+        );
+    }
+    Ok(name)
 }
 
 fn parse_network(text: &str) -> Result<IpNet, String> {
@@ -132,6 +147,7 @@ pub fn proxy(args: &ProxyArgs) -> CommandResult {
         upstream: args.upstream.clone(),
         host: args.host_header.clone().map(|host| HostRewrite { host, allowed: args.allow_host.clone() }),
         trusted_proxies: args.trusted_proxy.clone(),
+        user_header: args.user_header.clone(),
         command: args.command.clone(),
     };
     relay::proxy::run(options, args.log.to_options()).map_err(CommandError::from)

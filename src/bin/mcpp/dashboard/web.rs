@@ -33,6 +33,7 @@ mod rows;
 mod search;
 mod server_name;
 mod server_page;
+mod sessions;
 mod sign_outs;
 mod state;
 mod stream;

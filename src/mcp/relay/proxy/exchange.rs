@@ -68,7 +68,7 @@ struct ExchangeState {
 
 impl Exchange {
     /// Begins the exchange of a request.
-    pub fn begin(proxy: &Arc<Proxy>, from: Requester, head: &request::Parts) -> Arc<Exchange> {
+    pub fn begin(proxy: &Arc<Proxy>, from: &Requester, head: &request::Parts) -> Arc<Exchange> {
         let exchange = proxy.last_exchange.fetch_add(1, Ordering::Relaxed) + 1;
         let header = |name| head.headers.get(name).map(HeaderValue::as_bytes);
         let endpoint = || {
@@ -83,6 +83,8 @@ impl Exchange {
             exchange,
             is_endpoint: endpoint.is_some(),
             address: Some(from.address),
+            user: from.user.clone(),
+            agent: header(hyper::header::USER_AGENT).map_or(0, xxh3_64),
             credentials: from.credentials,
             is_probe: from.is_probe,
             target: head.uri.path_and_query().map_or(0, |target| xxh3_64(target.as_str().as_bytes())),

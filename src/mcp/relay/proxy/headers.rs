@@ -91,6 +91,15 @@ pub(super) fn client_address(peer: IpAddr, headers: &HeaderMap, trusted: &[IpNet
     address
 }
 
+/// The user that a trusted proxy has named. If it appends its header, the earlier ones are the client's own.
+pub(super) fn user(peer: IpAddr, headers: &HeaderMap, options: &ProxyOptions) -> Option<std::sync::Arc<str>> {
+    let name = options.user_header.as_ref()?;
+    if !options.trusted_proxies.iter().any(|network| network.contains(&peer.to_canonical())) {
+        return None;
+    }
+    crate::mcp::relay::call_table::label(headers.get_all(name).iter().next_back()?.as_bytes())
+}
+
 /// Turns a client's request into the one for the upstream.
 pub(super) fn prepare_request(head: &mut Parts, options: &ProxyOptions) -> Result<(), Refusal> {
     let headers = &mut head.headers;
@@ -176,6 +185,7 @@ mod tests {
             upstream: "http://shop:8000/mcp".parse().unwrap(),
             host: host.map(|host| HostRewrite { host: Authority::from_static(host), allowed }),
             trusted_proxies: Vec::new(),
+            user_header: None,
             command: Vec::new(),
         }
     }
@@ -225,6 +235,22 @@ mod tests {
                 prepare(&headers[..1 + usize::from(!origin.is_empty())], &options(Some("localhost:8000")));
             let found = found.map(|head| assert_eq!(head.headers["host"], "localhost:8000"));
             assert_eq!(found.map_or_else(|status| status.as_u16(), |()| 200), status, "{host} {origin}");
+        }
+    }
+
+    #[test]
+    fn only_a_trusted_proxy_names_the_user() {
+        let name = HeaderName::from_static("x-user");
+        let trusted_proxies = vec!["10.0.0.0/8".parse().unwrap()];
+        let options = ProxyOptions { trusted_proxies, user_header: Some(name.clone()), ..options(None) };
+        let headers = HeaderMap::from_iter(
+            ["forged", "alice"].map(|user| (name.clone(), HeaderValue::from_static(user))),
+        );
+
+        for (peer, expected) in
+            [("10.0.0.1", Some("alice")), ("::ffff:10.0.0.1", Some("alice")), ("192.0.2.1", None)]
+        {
+            assert_eq!(user(peer.parse().unwrap(), &headers, &options).as_deref(), expected);
         }
     }
 

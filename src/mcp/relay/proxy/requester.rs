@@ -1,6 +1,7 @@
 //! The sender and the purpose of a request, as far as its head shows them.
 
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use hyper::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, USER_AGENT};
 use hyper::http::request;
@@ -10,21 +11,23 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use crate::mcp::relay::call_table::AccessRequest;
 
 /// The sender of a request.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Requester {
     pub address: IpAddr,
+    pub user: Option<Arc<str>>,
     /// The hash of its credentials; 0 if it has none.
     pub credentials: u64,
     pub is_probe: bool,
 }
 
 impl Requester {
-    pub fn new(address: IpAddr, headers: &HeaderMap) -> Requester {
+    pub fn new(address: IpAddr, user: Option<Arc<str>>, headers: &HeaderMap) -> Requester {
         let is_key =
             |name: &str| name.ends_with("key") && !name.starts_with("sec-") || name.ends_with("token");
         let keys = headers.iter().filter(|(name, _)| *name == AUTHORIZATION || is_key(name.as_str()));
         Requester {
             address,
+            user,
             credentials: keys.fold(0, |hash, (_, value)| xxh3_64_with_seed(value.as_bytes(), hash) | 1),
             is_probe: headers.get(USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"mcpp/")),
         }

@@ -17,6 +17,35 @@ fn one(text: &str) -> Message {
     found.remove(0)
 }
 
+/// JSON with white space, and the members of each object in reverse order.
+fn reversed(value: &Value) -> String {
+    match value {
+        Value::Object(members) => {
+            let members =
+                members.iter().rev().map(|(key, value)| format!("{} : {}", json!(key), reversed(value)));
+            format!("{{ {} }}", Vec::from_iter(members).join(" , "))
+        }
+        Value::Array(items) => format!("[ {} ]", Vec::from_iter(items.iter().map(reversed)).join(" , ")),
+        scalar => scalar.to_string(),
+    }
+}
+
+#[test]
+fn a_hash_covers_the_whole_of_large_and_deep_values() {
+    let long = "x".repeat(1 << 20);
+    let hashes = |value: String| {
+        let [arguments, result] = ["\"params\":{\"arguments\":", "\"id\":1,\"result\":{\"b\":"]
+            .map(|start| scan(format!("{{{start}{{\"a\":{value}}}}}}}").as_bytes(), 4096).remove(0));
+        (arguments.arguments_hash, result.result_hash.unwrap())
+    };
+
+    for shape in [format!("\"{long}VALUE\""), format!("{}VALUE{}", "[".repeat(200), "]".repeat(200))] {
+        let [one, same, other] = ["1", "1", "2"].map(|value| hashes(shape.replace("VALUE", value)));
+        assert!(one == same && one.0 != other.0 && one.1 != other.1);
+    }
+    assert_eq!(one(r#"{"params":{"arguments":{}}}"#).arguments_hash, one(r#"{"params":{}}"#).arguments_hash);
+}
+
 #[test]
 fn members_count_only_at_their_own_depth() {
     let request = one(
@@ -107,6 +136,17 @@ proptest! {
         prop_assert_eq!(&found[0].excerpt, &json!([other]).to_string().into_bytes());
         prop_assert_eq!(found[0].size as usize, request.to_string().len());
         prop_assert_eq!(found[1].answer.as_ref().map(|answer| answer.is_tool_error), Some(*failed == json!(true)));
+    }
+
+    #[test]
+    fn arguments_have_one_hash_exactly_if_they_are_equal(values in [any_json(), any_json()], length in 1..9usize) {
+        let hash = |arguments: String, length| {
+            scan(format!(r#"{{"params":{{"arguments":{{"a": {arguments}}}}}}}"#).as_bytes(), length)[0].arguments_hash
+        };
+        let [first, second] = &values;
+
+        prop_assert_eq!(hash(reversed(first), length), hash(first.to_string(), usize::MAX));
+        prop_assert_eq!(hash(first.to_string(), length) == hash(second.to_string(), length), first == second);
     }
 
     #[test]

@@ -16,17 +16,7 @@ use crate::base::text::event_fields;
 use crate::base::text::template::write_value;
 
 use super::record::{SPAN_ID, TRACE_ID, attribute, parse_hex, text, text_of};
-
-/// Record fields that hold a call's MCP session id.
-const SESSION: [&str; 7] = [
-    "mcp.session.id",
-    "mcp_session_id",
-    "mcp-session-id",
-    "mcpSessionId",
-    "session.id",
-    "session_id",
-    "sessionId",
-];
+use crate::base::event::tool_calls::SESSION_FIELDS;
 
 /// Maximum characters of an error message.
 const MAX_ERROR_CHARS: usize = 1000;
@@ -95,7 +85,7 @@ pub fn from_event(event: &Event<'_>) -> Option<Span> {
         }
         found
     };
-    let session = String::from_utf8_lossy(&first_field(&SESSION)).into_owned();
+    let session = String::from_utf8_lossy(&first_field(&SESSION_FIELDS)).into_owned();
     add("mcp.session.id", &session);
     if outcome != "ok" {
         // The conventions use `tool_error` for a result flagged as an error.

@@ -3,6 +3,7 @@
 use super::line::to_marks;
 use super::protocol::{FieldNode, FullRecord, ValueKind};
 use super::search::{Search, quoted};
+use crate::analyze::sessions::session_of;
 use crate::watch::fleet::snapshot::log_line::text_of;
 use mcpp::base::event::field::RECORD_PREFIX;
 use mcpp::base::event::{Event, Field, Value, json};
@@ -33,7 +34,13 @@ pub(super) fn to_full_record(event: &Event<'_>, search: &Search) -> FullRecord {
     let to_node = |(key, value): (String, &[u8])| builder.node(&key, value, field_of(&key).as_deref(), 0);
     let tree = members(&export).into_iter().map(to_node).collect();
     let text = text_of(event);
-    FullRecord { marks: to_marks(&text, &search.find_in(&text)), text, fields, tree }
+    FullRecord {
+        marks: to_marks(&text, &search.find_in(&text)),
+        text,
+        fields,
+        tree,
+        session: session_of(*event),
+    }
 }
 
 /// The keys of an object, and its values as JSON.

@@ -286,6 +286,36 @@ responses! {
         fields: Vec<[String; 2]>,
         /// The same members with their parts.
         tree: Vec<FieldNode>,
+        /// The id of its session, if it is about a call.
+        session: Option<String>,
+    }
+
+    /// A session in a list. `mcpp sessions` has the meanings.
+    struct SessionSummary {
+        id: String,
+        shown_digits: usize,
+        client: Option<String>,
+        user: Option<String>,
+        is_inferred: bool,
+        start: Timestamp,
+        end: Timestamp,
+        calls: Option<u64>,
+        failed: Option<u64>,
+        repeats: Option<u64>,
+        response_bytes: Option<u64>,
+    }
+
+    /// `GET sessions` with servers and a period: the latest ones, oldest first. `failed=true` selects those with a failure.
+    struct SessionList {
+        rows: Vec<SessionSummary>,
+        /// The number that the rows are the latest of.
+        total: u64,
+    }
+
+    /// `GET sessions` with `id` and `zone` too: the output of `mcpp sessions --id`. 404 if the period has no such session.
+    struct SessionText {
+        text: String,
+        coverage: Coverage,
     }
 
     /// `GET query` with a selection and `zone`. With `format=csv` or `json`, `text` replaces the rows.

@@ -19,7 +19,7 @@ use super::problem::{Problem, to_body};
 use super::protocol::Session;
 use super::search::Search;
 use super::state::WebState;
-use super::{download, histogram, line_pages, reports, server_page, stream};
+use super::{download, histogram, line_pages, reports, server_page, sessions, stream};
 use crate::watch::fleet::snapshot::live::Operation;
 use mcpp::base::event::{BoxFuture, unix_now};
 use mcpp::base::lexer::percent::decode_lossy;
@@ -53,6 +53,7 @@ enum Route {
     Download,
     Query,
     Report,
+    Sessions,
     Server,
     Usage,
     Advice,
@@ -62,7 +63,7 @@ enum Route {
 }
 
 /// Methods and paths. `KEY` may have slashes, because proxies decode them, so its shortest path comes last.
-const ROUTES: [(&str, &str, Route); 20] = [
+const ROUTES: [(&str, &str, Route); 21] = [
     ("GET", "/", Route::Page),
     ("HEAD", "/", Route::Page),
     ("POST", "/api/login", Route::Login),
@@ -76,6 +77,7 @@ const ROUTES: [(&str, &str, Route); 20] = [
     ("GET", "/api/download", Route::Download),
     ("GET", "/api/query", Route::Query),
     ("GET", "/api/report", Route::Report),
+    ("GET", "/api/sessions", Route::Sessions),
     ("POST", "/api/silences", Route::Silence),
     ("DELETE", "/api/silences", Route::EndSilence),
     ("GET", "/api/servers/KEY/usage", Route::Usage),
@@ -171,6 +173,7 @@ impl Routes {
             Route::Record => line_pages::record(state, &params).await?,
             Route::Query => reports::query(state, &params, head.uri.to_string()).await?,
             Route::Report => reports::report(state, &params, head.uri.to_string()).await?,
+            Route::Sessions => sessions::sessions(state, &params, head.uri.to_string()).await?,
             Route::Server => server_page::details(state, &key)?,
             Route::Usage => server_page::usage(state, &key, &params).await?,
             Route::Advice => server_page::advice(state, &key).await?,

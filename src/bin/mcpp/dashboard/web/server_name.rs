@@ -1,6 +1,6 @@
 //! The name of a line's server, which is that of `mcpp analyze`.
 
-use crate::analyze::collector::log_name;
+use crate::analyze::log_name::log_name;
 use crate::watch::fleet::snapshot::log_line::MAX_LINE_BYTES;
 use mcpp::base::event::pod::scoped_name;
 use mcpp::base::event::{Batch, Event, Origin};

@@ -1,0 +1,109 @@
+//! Sorts calls by session and time, and walks through them.
+
+use std::io;
+
+use rustc_hash::{FxHashMap, FxHashSet};
+
+use super::call::{CallRecords, SessionCall, deployment_key};
+use super::tally::Tally;
+use mcpp::base::event::nanos;
+use mcpp::base::event::tool_calls::SESSION_PAUSE;
+use mcpp::pipeline::sinks::shared::time_merge::external_sort::{ExternalSort, SortLimits};
+
+/// With more long calls than this, those that have not ended are omitted.
+const MAX_LONG_CALLS: usize = 1 << 20;
+/// The most calls that are kept while their end is not known.
+const MAX_RUNNING: usize = 1 << 15;
+
+/// A step through the sessions.
+pub(super) enum Step<'a> {
+    /// The next call of the current session.
+    Call { call: &'a SessionCall, is_repeat: Option<bool> },
+    /// The current session has no further call.
+    End(&'a Tally),
+}
+
+/// The calls that were read so far.
+pub struct SortedCalls {
+    rows: ExternalSort,
+    running: FxHashMap<u64, Vec<u8>>,
+    closed: FxHashSet<u64>,
+    relayed: FxHashSet<u64>,
+    pub(super) untimed: u64,
+    failure: Option<io::Error>,
+}
+
+impl Default for SortedCalls {
+    fn default() -> SortedCalls {
+        SortedCalls {
+            rows: ExternalSort::new(SortLimits::default(), None),
+            running: FxHashMap::default(),
+            closed: FxHashSet::default(),
+            relayed: FxHashSet::default(),
+            untimed: 0,
+            failure: None,
+        }
+    }
+}
+
+impl SortedCalls {
+    /// Takes the calls of a batch.
+    pub(in crate::analyze) fn add(&mut self, records: &mut CallRecords) {
+        let CallRecords { rows, running, closed, relayed, untimed } = std::mem::take(records);
+        self.untimed += untimed;
+        self.relayed.extend(relayed);
+        rows.iter().for_each(|row| self.push(row));
+
+        for call in closed {
+            self.running.remove(&call);
+            if self.closed.len() < MAX_LONG_CALLS {
+                self.closed.insert(call);
+            }
+        }
+        for (call, row) in running {
+            if self.closed.len() < MAX_LONG_CALLS
+                && self.running.len() < MAX_RUNNING
+                && !self.closed.contains(&call)
+            {
+                self.running.insert(call, row);
+            }
+        }
+    }
+
+    fn push(&mut self, row: &[u8]) {
+        if self.failure.is_some() {
+            return;
+        }
+        match self.rows.spill_if_full() {
+            Ok(()) => self.rows.push_row(row, 0),
+            Err(cause) => self.failure = Some(cause),
+        }
+    }
+
+    pub(super) fn walk(mut self, mut visit: impl FnMut(Step<'_>) -> io::Result<()>) -> io::Result<()> {
+        std::mem::take(&mut self.running).values().for_each(|row| self.push(row));
+        if let Some(cause) = self.failure {
+            return Err(cause);
+        }
+
+        let mut current: Option<Tally> = None;
+        self.rows.finish(|_, row| {
+            let call = SessionCall::decode(row)?;
+            // It stands for a running call, whose own line has its session.
+            if call.is_derived && self.relayed.contains(&deployment_key(&call.deployment)) {
+                return Ok(());
+            }
+
+            let is_over = |tally: &mut Tally| {
+                let has_paused = call.start.saturating_sub(tally.end) >= nanos(SESSION_PAUSE);
+                tally.first.group != call.group || call.session.is_none() && has_paused
+            };
+            if let Some(ended) = current.take_if(is_over) {
+                visit(Step::End(&ended))?;
+            }
+            let is_repeat = current.get_or_insert_with(|| Tally::new(call.clone())).add(&call);
+            visit(Step::Call { call: &call, is_repeat })
+        })?;
+        current.map_or(Ok(()), |last| visit(Step::End(&last)))
+    }
+}
