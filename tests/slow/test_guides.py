@@ -208,6 +208,10 @@ class Guides(ClusterCase):
     def test_updates(self) -> None:
         self.follow("7-updates.md")
 
+    def test_one_user(self) -> None:
+        self.stand_ins["~/src/mcpp"] = str(ROOT)
+        self.follow("9-one-user.md")
+
     def relay_opensearch(self) -> tuple[Path, list[str]]:
         """Relays OpenSearch to a Unix socket, because its loopback port is unreachable from a container's network.
 
