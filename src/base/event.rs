@@ -79,3 +79,8 @@ impl<'a> Event<'a> {
         EventId::from_row(self.batch, self.row())
     }
 }
+
+/// Whether the labels of a pod or of a Compose container supply a field.
+pub fn is_from_labels(field: Field) -> bool {
+    pod::pod_fields().iter().any(|(own, _)| *own == field) || compose::compose_fields().contains(&field)
+}

@@ -37,7 +37,7 @@ fn two_commands_lead_from_a_user_to_the_cause() {
     let flags = ["--utc", "--since=2026-03-10T14:00", "--user=Alice", "--failed"];
     let list = mcpp(["sessions", KB]).args(flags).output().assert_code(0);
     let row = Vec::from_iter(list.text().lines().nth(1).unwrap().split_whitespace());
-    assert_eq!(row[2..], ["claude-ai", "alice", "14:05–14:06", "11", "6", "8", "1.5", "MiB"]);
+    assert_eq!(row[2..], ["claude-ai", "alice", "14:05–14:06", "11", "6", "8", "1.513MiB"]);
 
     let log = std::fs::read(KB).unwrap();
     for command in [mcpp(["sessions", KB]), mcpp(["sessions"]).stdin(log)] {
@@ -47,10 +47,10 @@ fn two_commands_lead_from_a_user_to_the_cause() {
         assert_eq!(
             Vec::from_iter(lines),
             [
-                "14:05:01 ✓ whoami 4.1 ms 120 B",
-                "14:05:02 ✗ search 99 ms 131 B ×6, same arguments search failed, try again",
+                "14:05:01 ✓ whoami 4.1 ms 120B",
+                "14:05:02 ✗ search 99 ms 131B ×6, same arguments search failed, try again",
                 "WARN archive replica db:5433 unreachable",
-                "14:05:40 ✓ get_article 16 ms 387 KiB ×4, same arguments",
+                "14:05:40 ✓ get_article 16 ms 387KiB ×4, same arguments",
             ]
         );
     }
@@ -142,7 +142,7 @@ fn a_span_is_found_by_its_real_session_id_which_is_never_shown() {
 fn a_failed_call_has_the_lines_of_its_own_time_and_says_what_overlapped() {
     let [mine, other] = ["00000000000a", "00000000000b"].map(|id| json!({ "mcp.session.id": id }));
     let failed = json!({ "mcp.session.id": "00000000000a", "error.type": "tool" });
-    let line = |time: Nanos, text: &str| format!("{} {text}\n", to_rfc3339(START + time));
+    let line = |time: Nanos, text: &str| format!("{}Z {text}\n", &to_rfc3339(START + time)[..23]);
     let log = [
         line(950 * MILLISECOND, "WARN before"),
         call(SECOND, "list", mine),

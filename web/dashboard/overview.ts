@@ -1,6 +1,6 @@
 // The overview: the fleet's counts and rows as they are now, and the report for the range.
 
-import { table, badge, byId, type Child, el, heading, keyed } from "../shared/dom";
+import { badge, byId, type Child, el, heading, keyed, table } from "../shared/dom";
 import * as format from "../shared/format";
 import { silenceButton, silenceHint, unsilenceButton } from "./actions";
 import { clockTime, findingText, withLocalTimes } from "./clock";
@@ -10,7 +10,7 @@ import { arrange, update } from "./refresh";
 import { showReport } from "./report";
 import type { Key } from "./requests";
 import { hrefWithFilters, type View } from "./view";
-import { link, prose, stateBadge, TONE_CLASSES,  withAttributes } from "./widgets";
+import { link, prose, stateBadge, TONE_CLASSES, withAttributes } from "./widgets";
 
 const MAX_UNFOLDED = 6;
 let isUnfolded = false;

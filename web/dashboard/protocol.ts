@@ -342,7 +342,30 @@ fields: Array<[string, string]>,
 /**
  * The same members with their parts.
  */
-tree: Array<FieldNode>, };
+tree: Array<FieldNode>,
+/**
+ * The id of its session, if it is about a call.
+ */
+session?: string, };
+
+/**
+ * A session in a list. `mcpp sessions` has the meanings.
+ */
+export type SessionSummary = { id: string, shown_digits: number, client?: string, user?: string, is_inferred: boolean, start: Time, end: Time, calls?: number, failed?: number, repeats?: number, response_bytes?: number, };
+
+/**
+ * `GET sessions` with servers and a period: the latest ones, oldest first. `failed=true` selects those with a failure.
+ */
+export type SessionList = { rows: Array<SessionSummary>,
+/**
+ * The number that the rows are the latest of.
+ */
+total: number, };
+
+/**
+ * `GET sessions` with `id` and `zone` too: the output of `mcpp sessions --id`. 404 if the period has no such session.
+ */
+export type SessionText = { text: string, coverage: Coverage, };
 
 /**
  * `GET query` with a selection and `zone`. With `format=csv` or `json`, `text` replaces the rows.

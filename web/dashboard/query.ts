@@ -1,14 +1,14 @@
 // The table of a search with steps such as `| stats`, and its downloads.
 
 import { millis } from "../shared/data";
-import { table, button, el, empty, fill, heading } from "../shared/dom";
+import { button, el, empty, fill, heading, table } from "../shared/dom";
 import * as format from "../shared/format";
 import { zone } from "../shared/zone";
 import { get } from "./api";
 import { poll } from "./polling";
 import type { Session, Table } from "./protocol";
 import { periodOf, selectionOf, type View } from "./view";
-import { coverageNotes, link, loading, problemBox,  } from "./widgets";
+import { coverageNotes, link, loading, problemBox } from "./widgets";
 
 const MAX_CELL_LENGTH = 2000;
 

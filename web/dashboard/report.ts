@@ -2,7 +2,7 @@
 
 import { onCanvasChange, showCharts } from "../shared/charts";
 import { type Analysis, type Group, millis, type Report, type Tool, toAnalysis } from "../shared/data";
-import { table, byId, el, empty, fill, heading } from "../shared/dom";
+import { byId, el, empty, fill, heading, table } from "../shared/dom";
 import { callCoverage, facts, warnings } from "../shared/extent";
 import * as format from "../shared/format";
 import { showComparison, showErrors, showEvents } from "../shared/lists";
@@ -18,7 +18,7 @@ import { poll } from "./polling";
 import type { Coverage, RangeReport, Session } from "./protocol";
 import { hasSelection, keepingState } from "./refresh";
 import { ALL_TIME, currentView, go, goToRange, href, hrefWithFilters, periodOf, scopeOf, type View } from "./view";
-import { coverageNotes, link, loading, NO_ARCHIVE, NO_HISTORY, prose,  withAttributes } from "./widgets";
+import { coverageNotes, link, loading, NO_ARCHIVE, NO_HISTORY, prose, withAttributes } from "./widgets";
 
 const MIN_REFRESH_MS = 2000;
 const MAX_DEPLOYMENTS = 200;

@@ -1,6 +1,6 @@
 // One server: its findings, the log around the start of its trouble, and its details.
 
-import { table, button, byId, type Child, el, empty, fill, heading } from "../shared/dom";
+import { button, byId, type Child, el, empty, fill, heading, table } from "../shared/dom";
 import * as format from "../shared/format";
 import { containerButtons, silenceButton, silenceHint } from "./actions";
 import { get, hasStatus, serverPath } from "./api";
@@ -16,18 +16,7 @@ import type { Key } from "./requests";
 import { prepareSessions, showSession } from "./sessions";
 import { showUsage } from "./usage";
 import { hrefWithFilters, including, periodOf, resolve, type View } from "./view";
-import {
-  copy,
-  definitions,
-  link,
-  loading,
-  NO_ARCHIVE,
-  NO_HISTORY,
-  preformatted,
-  prose,
-  stateBadge,
-  
-} from "./widgets";
+import { copy, definitions, link, loading, NO_ARCHIVE, NO_HISTORY, preformatted, prose, stateBadge } from "./widgets";
 
 const REFRESH_MS = 5000;
 

@@ -54,7 +54,7 @@ export function prepareSessions(view: View, signal: AbortSignal): () => void {
   signal.addEventListener("abort", () => request.abort());
 
   function draw(list: SessionList): void {
-    const rows = list.rows.toReversed().slice(0, isWhole ? undefined : FIRST_ROWS);
+    const rows = [...list.rows].reverse().slice(0, isWhole ? undefined : FIRST_ROWS);
     const notes = [
       list.total > rows.length && `The latest ${rows.length} of ${format.count(list.total)}.`,
       rows.some((row) => row.is_inferred) && INFERRED,

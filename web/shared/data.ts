@@ -76,7 +76,8 @@ export interface Report {
     errors?: number;
     coverage: { calls: boolean };
   }[];
-  tools: (Subject & Figures & { last_error?: string; logged?: LoggedCause; past_proxy?: number; results?: ResultCost })[];
+  tools: (Subject &
+    Figures & { last_error?: string; logged?: LoggedCause; past_proxy?: number; results?: ResultCost })[];
   error_groups: ErrorGroup[];
   exits: Exit[];
   crash_loops: { server: string; deployment: string; exits: number; first: string; last: string; cause?: string }[];
@@ -84,7 +85,14 @@ export interface Report {
   start_problems?: { server: string; cause: string; count: number; last: string; over: boolean; stderr?: string }[];
   requests?: { server: string; method: string; requests: number; errors: number; p50_ms?: number; p95_ms?: number }[];
   clients?: { server: string; client?: string; sessions: number; calls: number; errors: number }[];
-  tool_lists?: { server: string; tools: number; bytes: number; tokens: number; unused: string[]; unused_tokens: number }[];
+  tool_lists?: {
+    server: string;
+    tools: number;
+    bytes: number;
+    tokens: number;
+    unused: string[];
+    unused_tokens: number;
+  }[];
   tool_changes?: ToolChange[];
   loops?: Loop[];
   loops_unknown?: string;

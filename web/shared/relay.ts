@@ -98,7 +98,9 @@ export function showRelaySections(report: Report, { server, hasRange, worstSessi
         `${format.count(row.unused.length)}, ${format.plural(row.unused_tokens, "token")}: ${row.unused.join(", ")}`,
     ]),
   );
-  const sized = own(report.tools).flatMap((tool) => (tool.results ? { name: format.subject(tool), ...tool.results } : []));
+  const sized = own(report.tools).flatMap((tool) =>
+    tool.results ? { name: format.subject(tool), ...tool.results } : [],
+  );
   section(
     "results",
     "Results",

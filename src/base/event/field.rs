@@ -347,12 +347,6 @@ impl Field {
         self.lookup == FieldLookup::Label
     }
 
-    /// Whether a pod's or a Compose container's labels supply it.
-    pub fn is_from_labels(self) -> bool {
-        super::pod::pod_fields().iter().any(|(own, _)| *own == self)
-            || super::compose::compose_fields().contains(&self)
-    }
-
     /// Whether [`exported_as`] knows its name.
     pub fn is_export_key(self) -> bool {
         self.lookup == FieldLookup::ExportKey

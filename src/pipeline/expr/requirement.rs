@@ -4,7 +4,7 @@ use super::eval::satisfies;
 use super::{CompareOp, Comparison, Expr, ExprNode, FieldRef, Literal, LiteralValue};
 use crate::base::event::field::root_name;
 use crate::base::event::schema::SchemaField;
-use crate::base::event::{Field, Level, Schema};
+use crate::base::event::{Field, Level, Schema, is_from_labels};
 use crate::pipeline::skipping::{Requirement, SearchTerms, StageLiterals};
 
 /// The stages between `parse` and a condition.
@@ -144,7 +144,7 @@ fn is_verbatim(name: &FieldRef, schema: &Schema) -> bool {
         _ if name.field.is_label() || name.field.is_pattern() || schema.iter().any(is_computed) => false,
         _ if name.field.name() == crate::base::event::field::FILE => false,
         // `parse` derives these from an export or a container.
-        _ if name.field.is_export_key() || name.field.is_from_labels() => false,
+        _ if name.field.is_export_key() || is_from_labels(name.field) => false,
         _ if matches!(name.field, Field::MESSAGE | Field::RAW) => !schema.has_set_text,
         _ if matches!(name.field, Field::LEVEL_TEXT | Field::LOGGER) => true,
         // The origin and the times are not in the text.

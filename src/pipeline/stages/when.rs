@@ -17,7 +17,7 @@ use crate::base::config::{Diags, Settings};
 use crate::base::event::field::FILE;
 use crate::base::event::stage_state::downcast_state;
 use crate::base::event::{
-    Batch, DynStageState, EventKey, Field, FieldDemand, FlushReason, NO_TIME, Nanos, Schema,
+    Batch, DynStageState, EventKey, Field, FieldDemand, FlushReason, NO_TIME, Nanos, Schema, is_from_labels,
 };
 use crate::pipeline::expr::{EvalScratch, Expr};
 use crate::pipeline::skipping::{PushdownHint, StageLiterals};
@@ -61,7 +61,7 @@ pub fn selects_whole_logs(condition: &Expr, input: &Schema) -> bool {
     let mut fields = condition.field_names().into_iter().map(|(name, _)| Field::named(name));
     !input.open
         && fields.all(|field| {
-            ORIGIN.contains(&field) || field.is_label() || field.is_from_labels() || field.name() == FILE
+            ORIGIN.contains(&field) || field.is_label() || is_from_labels(field) || field.name() == FILE
         })
 }
 

@@ -36,7 +36,14 @@ async function project(bed: Testbed, prefix: string, more: Services = {}) {
       network_mode: "none",
       stop_grace_period: "0s",
       labels: [bed.label, "mcpp.collect=true", ...labels],
-      command: ["sh", "-c", `echo level=info project=cloud service=checkout msg=\\"ready ${prefix}.${service} now\\"; ${script}`.replaceAll("$", "$$$$")],
+      command: [
+        "sh",
+        "-c",
+        `echo level=info project=cloud service=checkout msg=\\"ready ${prefix}.${service} now\\"; ${script}`.replaceAll(
+          "$",
+          "$$$$",
+        ),
+      ],
       ...own,
     },
   ]);
@@ -223,8 +230,8 @@ test("what the engine has forgotten is unknown", () =>
       await eventually(async () => {
         const { since } = (await (await request(third, `servers/${pay}`)).json()).row;
         assert.ok(Date.parse(since) < crashed + 1000, `${since} is after the first crash`);
-          const [loop] = (await (await request(third, "report?since=1h")).json()).data.report.crash_loops;
-          assert.ok(Date.parse(loop.first) < crashed + 1000, `the report's loop begins at ${loop.first}`);
+        const [loop] = (await (await request(third, "report?since=1h")).json()).data.report.crash_loops;
+        assert.ok(Date.parse(loop.first) < crashed + 1000, `the report's loop begins at ${loop.first}`);
       });
     });
   }));

@@ -182,7 +182,10 @@ test("a copy of the cookie ends with its session", () =>
     const cookie = (await page.context().cookies()).map(({ name, value }) => `${name}=${value}`).join("; ");
     const status = async () => (await fetch(`${dashboard.url}api/session`, { headers: { cookie } })).status;
     assert.equal(await status(), 200);
-    const stream = await fetch(`${dashboard.url}api/stream`, { headers: { cookie }, signal: AbortSignal.timeout(TIMEOUT_MS) });
+    const stream = await fetch(`${dashboard.url}api/stream`, {
+      headers: { cookie },
+      signal: AbortSignal.timeout(TIMEOUT_MS),
+    });
 
     await page.getByRole("button", { name: "Sign out" }).click();
     await shows(page, "h1", /^Sign in$/);

@@ -66,9 +66,12 @@ pub struct SessionRow {
     pub shown_digits: usize,
     /// The deployment, or else the file.
     pub deployment: String,
-    /// What views call it.
+    /// Its Compose service.
     #[serde(skip)]
-    pub short_name: String,
+    pub short_name: Option<String>,
+    /// Its template, or else the deployment.
+    #[serde(skip)]
+    pub server: String,
     /// The client's name.
     pub client: Option<String>,
     /// The user.

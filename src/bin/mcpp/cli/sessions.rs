@@ -19,6 +19,7 @@ use mcpp::base::event::time_resolution::DefaultZone;
 use mcpp::base::event::unix_now;
 use mcpp::base::wording::{count, grouped};
 use mcpp::pipeline::engine::exit_code::{Ending, Shortfall};
+use mcpp::read::Period;
 use mcpp::read::arguments::Subject;
 
 const EXAMPLES: &str = "\
@@ -96,11 +97,13 @@ pub fn run(args: &SessionsArgs) -> CommandResult {
     let is_text = args.format == SessionsFormat::Text;
     let inputs =
         input.resolve_for_report(&input.arguments(Subject::Files), period, Audience::of_output(is_text))?;
-    let request = || input.to_request(inputs.clone(), "sessions", period).reads_all_parts().within(period);
+    let request =
+        |period| input.to_request(inputs.clone(), "sessions", period).reads_all_parts().within(period);
 
     let reader = InputReader::new()?;
     let collector = SessionCollector::new(args.id.as_deref().map(SessionSelector::new));
-    let (outcome, mut account) = reader.read(&input, input.check(request().reduce(collector.clone()))?)?;
+    let (outcome, mut account) =
+        reader.read(&input, input.check(request(period).reduce(collector.clone()))?)?;
 
     let zone = input.shown_zone().unwrap_or(DefaultZone::Fixed(0));
     let style = TextStyle {
@@ -112,7 +115,10 @@ pub fn run(args: &SessionsArgs) -> CommandResult {
         let mut detail = collector.detail().map_err(fail)?;
         if detail.has_failed_calls() && account.ending == Ending::Finished {
             let evidence = EvidenceCollector::new(detail);
-            let read = input.check(request().without_warnings().reduce(evidence.clone()))?;
+            // A period would drop a file's line without a time, if the line before it is older.
+            let since = period.since.filter(|_| !input.names_recordings(&input.arguments(Subject::Files)));
+            let read = input
+                .check(request(Period { since, ..period }).without_warnings().reduce(evidence.clone()))?;
             account.merge(&reader.read(&input, read)?.1);
             detail = evidence.take();
         }

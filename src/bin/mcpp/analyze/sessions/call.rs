@@ -167,6 +167,12 @@ impl Fields<'_> {
     }
 }
 
+/// Whether a record shows the answer to a call, and no failure.
+fn has_succeeded(event: &Event<'_>) -> bool {
+    let line = CallLine::from_event(event);
+    line.answered && !line.failed
+}
+
 impl SessionCall {
     /// Reads a call that has ended at `end`, or has been open for `event.duration` then.
     fn read(fields: &Fields<'_>, event: &ToolEvent, end: Nanos, reading: Reading<'_>) -> Option<SessionCall> {
@@ -194,10 +200,9 @@ impl SessionCall {
             Reading::Texts(_) => return None,
         };
 
-        let has_ended_well = matches!(batch.assigned_value(event.index, Field::TOOL_END), Value::Text(b"ok"));
         let outcome = match event.error {
             Some(_) => Outcome::Failed,
-            None if event.duration.is_some() || has_ended_well => Outcome::Ok,
+            None if event.duration.is_some() || has_succeeded(&fields.0) => Outcome::Ok,
             None => Outcome::Unknown,
         };
         // A relay cuts and masks its texts, so only its hashes tell calls apart.

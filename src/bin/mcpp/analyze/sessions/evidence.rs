@@ -168,17 +168,18 @@ impl Reducer for EvidenceCollector {
         let is_relayed = |index: &usize| is_relay_logger(batch.assigned_value(*index, Field::LOGGER));
         let relayed = Vec::from_iter((0..batch.rows.len()).filter(is_relayed));
         let time_of = |index: Option<&usize>| event_time(&batch.rows[*index?]);
-        for index in batch.alive() {
-            let row = &batch.rows[index];
+        for (index, row) in batch.rows.iter().enumerate() {
             let Err(next) = relayed.binary_search(&index) else { continue };
-            if !is_own[usize::from(row.origin)] || is_call[index] {
+            if !row.alive() || !is_own[usize::from(row.origin)] || is_call[index] {
                 continue;
             }
 
             let after = time_of(relayed[..next].last());
             let after = after
                 .or(Some(batch.previous_time).filter(|time| *time != NO_TIME && row.timestamp == NO_TIME));
-            let Some(times) = possible_times(row, after, time_of(relayed.get(next))) else { continue };
+            let Some(times) = possible_times(row, after, time_of(relayed.get(next))) else {
+                continue;
+            };
             for window in self.windows_in(times.clone()) {
                 let text = mask_log_text(&failure_reason::of_record(&Event { batch, index }));
                 let (time, severity) = (Timestamp(window.start.max(*times.start())), row.level);

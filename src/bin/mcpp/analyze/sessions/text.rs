@@ -24,18 +24,22 @@ fn or_unknown(value: Option<u64>, format: fn(u64) -> String) -> String {
     value.map_or(UNKNOWN.to_owned(), format)
 }
 
+/// What views call a session's server. Two projects may have a service of one name.
+fn name_among<'a>(row: &'a SessionRow, rows: &[SessionRow]) -> &'a String {
+    let is_ambiguous =
+        rows.iter().any(|one| one.short_name == row.short_name && one.deployment != row.deployment);
+    match &row.short_name {
+        Some(short) if !is_ambiguous && row.server == row.deployment => short,
+        _ => &row.server,
+    }
+}
+
 /// The list. Names shrink until it fits the terminal.
 pub fn list(rows: &[SessionRow], zone: DefaultZone, style: TextStyle) -> String {
     let period = rows.iter().map(|row| row.start.0).min().zip(rows.iter().map(|row| row.end.0).max());
     let clock = Clock(period, zone);
     let has_users = rows.iter().any(|row| row.user.is_some());
-    // Two projects may have a service of one name.
-    let is_ambiguous = |row: &SessionRow| {
-        rows.iter().any(|one| one.short_name == row.short_name && one.deployment != row.deployment)
-    };
-    let servers = Vec::from_iter(
-        rows.iter().map(|row| if is_ambiguous(row) { &row.deployment } else { &row.short_name }),
-    );
+    let servers = Vec::from_iter(rows.iter().map(|row| name_among(row, rows)));
 
     let table = |name_width: usize, colours: bool| {
         let name = |text: Option<&String>| {
@@ -88,7 +92,7 @@ fn heading(session: &SessionRow, zone: DefaultZone) -> String {
     parts.extend(session.calls.map(|calls| count(calls, "call")));
     parts.extend(session.failed.map(|failed| format!("{} failed", grouped(failed))));
     parts.extend(session.repeats.map(|repeats| count(repeats, "repeat")));
-    format!("Session {} of {}: {}", session.id, session.short_name, parts.join(", "))
+    format!("Session {} of {}: {}", session.id, name_among(session, &[]), parts.join(", "))
 }
 
 /// The server's lines during equal calls, each once.
@@ -143,7 +147,7 @@ pub fn detail(detail: &SessionDetail, zone: DefaultZone, style: TextStyle) -> St
         let took = call.duration_ms.map_or(UNKNOWN.to_owned(), |ms| duration((ms * 1e6) as Nanos));
         let name = name_of(call);
         let padding = " ".repeat(name_width - name.width());
-        let mut text = format!("{name}{padding}  {took:>7}  {:>7}", or_unknown(call.response_bytes, bytes));
+        let mut text = format!("{name}{padding}  {took:>7}  {:>8}", or_unknown(call.response_bytes, bytes));
         if equal.len() > 1 {
             text += &format!("  ×{}, same arguments", grouped(equal.len() as u64));
         } else if call.repeat == Some(true) {
