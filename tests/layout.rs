@@ -9,8 +9,19 @@ use std::sync::LazyLock;
 use regex::Regex;
 
 /// The wings of the library, then those of the binary. Each imports only from earlier ones.
-const WINGS: [&str; 10] =
-    ["base", "mcp", "containers", "pipeline", "read", "deploy", "watch", "analyze", "dashboard", "cli"];
+const WINGS: [&str; 11] = [
+    "base",
+    "mcp",
+    "containers",
+    "pipeline",
+    "read",
+    "deploy",
+    "watch",
+    "analyze",
+    "dashboard",
+    "assistant",
+    "cli",
+];
 
 /// The grammar of log headers is recursive: a format may embed another one.
 const RECURSIVE: &str = "pipeline::grammar::formats";

@@ -332,5 +332,10 @@ pub(crate) enum LiteralValue {
     Time(i64),
 }
 
+/// A text as a literal of an expression.
+pub fn quoted(text: &str) -> String {
+    format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n"))
+}
+
 #[cfg(test)]
 mod tests;

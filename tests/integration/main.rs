@@ -7,6 +7,7 @@ mod account;
 mod aggregate;
 mod alerts;
 mod analyze;
+mod assistant;
 mod backup;
 mod beats_source;
 mod bundle;

@@ -97,6 +97,16 @@ def conda_program(name: str, package: str = "") -> str:
     return str(program)
 
 
+def python_with(requirement: str) -> Path:
+    """Installs a package into an environment of its own in target/, and returns that Python."""
+    environment = TOOLS / requirement
+    if not (environment / "installed").exists():
+        run("python3", "-m", "venv", environment)
+        run(environment / "bin/pip", "install", "--quiet", requirement)
+        (environment / "installed").touch()
+    return environment / "bin/python"
+
+
 def dashboard_api(output: Path, *shell: object) -> Callable[[str], Any]:
     """Waits for the dashboard's link in a process's output, and returns a function that requests a route.
 

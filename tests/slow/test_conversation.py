@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from harness import HERE, MCPP, TOOLS, Case, run
+from harness import HERE, MCPP, Case, python_with, run
 from load import npm_package, typescript_sdk
 
 SERVER_VERSION, PYTHON_SDK = "2026.8.31", "mcp==1.30.0"
@@ -18,11 +18,7 @@ def server() -> list[object]:
 
 
 def clients() -> Iterator[tuple[str, list[object]]]:
-    environment = TOOLS / PYTHON_SDK
-    if not (environment / "bin/mcp").exists():
-        run("python3", "-m", "venv", environment)
-        run(environment / "bin/pip", "install", "--quiet", PYTHON_SDK)
-    yield "python", [environment / "bin/python", HERE / "every_request.py"]
+    yield "python", [python_with(PYTHON_SDK), HERE / "every_request.py"]
     yield "typescript", ["node", shutil.copy(HERE / "every_request.mjs", typescript_sdk())]
 
 

@@ -3,17 +3,11 @@
 import json
 import shlex
 
-from harness import HERE, MCPP, TOOLS, Case, run
-
-PYTHON_SDK = "mcp==2.3.0"
+from harness import HERE, MCPP, Case, python_with, run
 
 
 def script(*arguments: object) -> str:
-    environment = TOOLS / PYTHON_SDK
-    if not (environment / "bin/mcp").exists():
-        run("python3", "-m", "venv", environment)
-        run(environment / "bin/pip", "install", "--quiet", PYTHON_SDK)
-    return shlex.join(map(str, [environment / "bin/python", HERE / "session_clients.py", *arguments]))
+    return shlex.join(map(str, [python_with("mcp==2.3.0"), HERE / "session_clients.py", *arguments]))
 
 
 class Sessions(Case):

@@ -1,14 +1,16 @@
-//! The command `mcpp`. It has five wings on top of the library. Each uses only the library and those before it:
+//! The command `mcpp`. It has six wings on top of the library. Each uses only the library and those before it:
 //!
 //! 1. [`deploy`] starts, updates, backs up and restores servers.
 //! 2. [`watch`] polls servers, judges their health, and alerts.
 //! 3. [`analyze`] answers questions about recorded logs.
 //! 4. [`dashboard`] shows all this in a terminal or a browser.
-//! 5. [`cli`] has one module per command.
+//! 5. [`assistant`] offers the answers to an assistant, as an MCP server.
+//! 6. [`cli`] has one module per command.
 //!
 //! They are compiled apart from the library, which limits the compiler's memory.
 
 mod analyze;
+mod assistant;
 mod cli;
 mod dashboard;
 mod deploy;

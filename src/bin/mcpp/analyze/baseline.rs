@@ -22,29 +22,34 @@ pub enum Baseline {
 impl Baseline {
     /// Parses `yesterday`, a duration, `FROM..TO`, or a path. The error is a usage message.
     pub fn parse(text: &str, now: Nanos, utc: bool) -> Result<Baseline, String> {
-        if text == "yesterday" {
-            return Ok(Baseline::Earlier(DAY));
-        }
-        if text.starts_with("s3://")
+        let is_path = text.starts_with("s3://")
             || Path::new(text).exists()
-            || mcpp::pipeline::sources::shared::path_patterns::has_match(text)
-        {
+            || mcpp::pipeline::sources::shared::path_patterns::has_match(text);
+        if is_path && text != "yesterday" {
             return Ok(Baseline::Files(text.to_owned()));
+        }
+        Baseline::parse_period(text, now, utc)?.ok_or_else(|| {
+            format!(
+                "no file '{text}'; write yesterday, a duration such as 7d, a period as FROM..TO, or a file"
+            )
+        })
+    }
+
+    /// Like [`Baseline::parse`], without looking at any file. Returns `None` if the text is no period.
+    pub fn parse_period(text: &str, now: Nanos, utc: bool) -> Result<Option<Baseline>, String> {
+        if text == "yesterday" {
+            return Ok(Some(Baseline::Earlier(DAY)));
         }
         if let Some((since, until)) = text.split_once("..").filter(|_| !text.contains('/')) {
             let [since, until] = [since, until].map(|time| units::parse_time_bound(time, now, utc));
             let (since, until) = (since?, until?);
-            let period = Period { since: Some(since), until: Some(until) };
-            return (since < until)
-                .then_some(Baseline::Period(period))
-                .ok_or(format!("the period {text} is empty"));
+            if since >= until {
+                return Err(format!("the period {text} is empty"));
+            }
+            return Ok(Some(Baseline::Period(Period { since: Some(since), until: Some(until) })));
         }
-        match Interval::parse(text) {
-            Ok(Interval(length)) if !length.is_zero() => Ok(Baseline::Earlier(nanos(length))),
-            _ => Err(format!(
-                "no file '{text}'; write yesterday, a duration such as 7d, a period as FROM..TO, or a file"
-            )),
-        }
+        let length = Interval::parse(text).ok().filter(|Interval(length)| !length.is_zero());
+        Ok(length.map(|Interval(length)| Baseline::Earlier(nanos(length))))
     }
 }
 

@@ -20,6 +20,7 @@ mod conversation;
 mod error_text;
 mod failure_account;
 pub mod findings;
+pub mod folded_records;
 pub mod group_selector;
 mod history;
 pub mod html;

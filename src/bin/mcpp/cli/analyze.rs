@@ -170,11 +170,14 @@ impl Analysis<'_> {
     }
 
     /// Returns the totals of the selected period, and those of the baseline.
-    fn read_all(&mut self, now: Nanos) -> Result<(Totals, Option<Totals>), CommandError> {
+    fn read_all(
+        &mut self,
+        baseline: Option<Baseline>,
+        now: Nanos,
+    ) -> Result<(Totals, Option<Totals>), CommandError> {
         let input = &self.args.input;
         let mut period = input.period(now)?;
-        let baseline = self.args.compare.as_ref().map(|text| Baseline::parse(text, now, input.utc));
-        let earlier = match baseline.transpose().map_err(|message| usage(format!("--compare: {message}")))? {
+        let earlier = match baseline {
             None => return self.read(input, [period]).map(|[totals]| (totals, None)),
             Some(Baseline::Files(path)) => {
                 let [mut earlier] = self.read(&input.for_other_file(path), [Period::default()])?;
@@ -210,6 +213,12 @@ impl Analysis<'_> {
 
 /// Reads the logs, prints the report and checks the assertion.
 pub fn run(args: &AnalyzeArgs) -> CommandResult {
+    let baseline = args.compare.as_ref().map(|text| Baseline::parse(text, unix_now(), args.input.utc));
+    run_against(args, baseline.transpose().map_err(|message| usage(format!("--compare: {message}")))?)
+}
+
+/// Like [`run`], with the meaning of `--compare`.
+pub(super) fn run_against(args: &AnalyzeArgs, baseline: Option<Baseline>) -> CommandResult {
     mcpp::pipeline::expr::set_now(unix_now());
     let assertion = args.assert.as_deref().map(Assertion::parse).transpose().map_err(|findings| {
         diagnostics::print_report(&findings);
@@ -232,7 +241,7 @@ pub fn run(args: &AnalyzeArgs) -> CommandResult {
         unknown_logs: BTreeSet::new(),
         is_incomplete: false,
     };
-    let (totals, earlier) = analysis.read_all(unix_now())?;
+    let (totals, earlier) = analysis.read_all(baseline, unix_now())?;
     let mut report = to_report(totals, args.compare.as_deref().zip(earlier));
     report.zone = match args.format {
         ReportFormat::Json | ReportFormat::Csv => args.input.zone,

@@ -8,7 +8,7 @@ use clap::{Arg, Command};
 const TASKS: [(&str, &[&str]); 6] = [
     ("Start here", &["logs", "doctor", "status", "dashboard", "analyze", "query"]),
     ("Forward logs with a pipeline", &["init", "check", "test", "run", "tap", "import"]),
-    ("Watch servers", &["list", "tools", "metrics", "monitor", "alerts"]),
+    ("Watch servers", &["list", "tools", "metrics", "monitor", "alerts", "mcp"]),
     ("See and tune tool calls", &["wrap", "proxy", "sessions", "analyze-performance", "benchmark"]),
     ("Deploy servers", &["deploy", "promote", "rollback", "stop", "start", "restart", "backup", "restore"]),
     (OTHER, &["dlq", "spool", "bundle", "healthcheck", "list-deployments", "completions", "man"]),
@@ -18,7 +18,7 @@ const TASKS: [(&str, &[&str]); 6] = [
 const OTHER: &str = "Other";
 
 /// The commands that also read a cluster.
-const OBSERVERS: &str = "logs analyze query sessions list status dashboard tools metrics monitor doctor analyze-performance benchmark list-deployments test";
+const OBSERVERS: &str = "logs analyze query sessions mcp list status dashboard tools metrics monitor doctor analyze-performance benchmark list-deployments test";
 
 /// The start of a help template.
 const INTRODUCTION: &str = "{about-with-newline}\n{usage-heading} {usage}\n\n";
@@ -29,12 +29,12 @@ const HEADINGS: [(&str, &str, &str); 21] = [
     ("logs", "Selection", "all label project"),
     ("logs", "Input", "follow since until tail file desktop"),
     (
-        "logs analyze query sessions doctor metrics test",
+        "logs analyze query sessions mcp doctor metrics test",
         "Input",
         "file follow since until tail events as timezone date-order encoding no-unwrap message-field time-field level-field \
          server-field threads strict",
     ),
-    ("analyze query sessions doctor metrics test", "Input", "desktop where redact"),
+    ("analyze query sessions mcp doctor metrics test", "Input", "desktop where redact"),
     (
         "logs",
         "Filters",
@@ -84,7 +84,7 @@ const RARE: [(&str, &str); 7] = [
         "logs",
         "as strict grep exclude tool after-context before-context timestamps utc zone quiet header project namespace",
     ),
-    ("analyze query sessions", "as utc quiet project top file"),
+    ("analyze query sessions mcp", "as utc quiet project top file"),
     ("dashboard", "file desktop since until as"),
     ("doctor metrics test", "as utc zone quiet file redact"),
     ("deploy", "override transport url no-pull data-dir force engine drain watch reset namespace"),

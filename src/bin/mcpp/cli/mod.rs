@@ -28,6 +28,7 @@ mod kubectl_flags;
 pub mod lifecycle;
 pub mod list;
 pub mod logs;
+pub mod mcp;
 pub mod metrics;
 pub mod monitor;
 pub mod overview;
@@ -113,6 +114,8 @@ enum CliCommand {
     Query(Box<query::QueryArgs>),
     /// List the sessions of clients, or show the calls of one.
     Sessions(Box<sessions::SessionsArgs>),
+    /// Let an assistant ask about the servers, as an MCP server over stdio.
+    Mcp(Box<mcp::McpArgs>),
     /// Print a ready-made pipeline file.
     Init(init::InitArgs),
     /// Run a pipeline file.
@@ -210,6 +213,10 @@ impl CliCommand {
             CliCommand::Logs(_) | CliCommand::Analyze(_) | CliCommand::Query(_) | CliCommand::Sessions(_) => {
                 "warn,mcpp::sources::docker::unmatched=off"
             }
+            // The SDK would log each error that it sends.
+            CliCommand::Mcp(_) => {
+                "warn,rmcp=off,mcpp::sources::docker::unmatched=off,mcpp::watch::polls=error"
+            }
             CliCommand::Run(_) => "warn,mcpp::status=info",
             // An alert reports each gap, and omits those of the containers that are no longer selected.
             CliCommand::Monitor(_) => "warn,mcpp::sources::shared::lifecycle=error",
@@ -232,6 +239,7 @@ impl CliCommand {
                 | Monitor(_)
                 | CliCommand::Query(_)
                 | CliCommand::Sessions(_)
+                | CliCommand::Mcp(_)
                 | Run(_)
                 | Status(_)
                 | Test(_)
@@ -308,6 +316,7 @@ fn dispatch(cli: Cli) -> CommandResult {
         Some(CliCommand::Analyze(args)) => analyze::run(&args),
         Some(CliCommand::Query(args)) => query::run(&args),
         Some(CliCommand::Sessions(args)) => sessions::run(&args),
+        Some(CliCommand::Mcp(args)) => mcp::run(&args),
         Some(CliCommand::Run(args)) => run::run(&args),
         Some(CliCommand::Check(args)) => check::run(&args, &cli.global.rules),
         Some(CliCommand::Test(args)) => test::run(&args),

@@ -13,6 +13,7 @@ use crate::analyze::query::{Query, QueryError, QueryFormat};
 use mcpp::base::event::unix_now;
 use mcpp::pipeline::engine::exit_code::Ending;
 use mcpp::pipeline::stages::watch::remove_guesses;
+use mcpp::read::ReadOutcome;
 use mcpp::read::arguments::Subject;
 
 const EXAMPLES: &str = "\
@@ -45,6 +46,12 @@ pub struct QueryArgs {
 
 /// Runs `mcpp query`.
 pub fn run(args: &QueryArgs) -> CommandResult {
+    let audience = Audience::of_output(matches!(args.format, QueryFormat::Text | QueryFormat::Bars));
+    run_for(args, audience).map(|(code, _)| code)
+}
+
+/// Like [`run`], and also returns the outcome of the read.
+pub(super) fn run_for(args: &QueryArgs, audience: Audience) -> Result<(u8, ReadOutcome), CommandError> {
     mcpp::pipeline::expr::set_now(unix_now());
     let (query, mut report) = Query::parse(&args.query, args.format, args.input.zone);
     if let Some(query) = &query {
@@ -53,7 +60,6 @@ pub fn run(args: &QueryArgs) -> CommandResult {
     diagnostics::print_report(&report);
     let query = query.ok_or_else(|| CommandError::reported(USAGE))?.shown_in(args.input.shown_zone());
     let period = args.input.period(unix_now())?;
-    let audience = Audience::of_output(matches!(args.format, QueryFormat::Text | QueryFormat::Bars));
     let inputs = args.input.resolve_for_report(&args.input.arguments(Subject::Files), period, audience)?;
     let request = args.input.to_request(inputs, "query", period);
     let request = query.declare_needs(request).with_calls_if_asked();
@@ -66,7 +72,7 @@ pub fn run(args: &QueryArgs) -> CommandResult {
     match run.print_result() {
         Ok(notes) => notes.to_texts().for_each(|note| print_notice(&note)),
         Err(QueryError::Write(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
-            return Ok(account.exit_code());
+            return Ok((account.exit_code(), outcome));
         }
         Err(error) => return Err(fail(error)),
     }
@@ -76,5 +82,5 @@ pub fn run(args: &QueryArgs) -> CommandResult {
     } else if !account.is_whole() {
         print_notice("the result is partial: not all of the input was read");
     }
-    Ok(account.exit_code())
+    Ok((account.exit_code(), outcome))
 }

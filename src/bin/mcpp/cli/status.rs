@@ -16,6 +16,7 @@ use super::deployments::humanize;
 use super::deployments::json_output::{self, DetailLevel, EngineStatuses, each_status};
 use super::deployments::selection::{SelectionFlags, TARGETS_HELP};
 use super::deployments::view_selection::{Audience, ViewSelection};
+use super::inputs::InputFlags;
 use super::terminal::{ColorFlag, has_colour, terminal_width};
 use super::{CommandError, CommandResult, DONE, engine_flags, fail, print_notice};
 use crate::watch::fleet::health_tracker::{CallVisibility, HealthTracker};
@@ -39,6 +40,7 @@ use mcpp::containers::status_collector::StatusCollector;
 use mcpp::mcp::client::ProbeMode;
 use quit_key::QuitKey;
 
+mod lines;
 mod live_screen;
 mod quit_key;
 
@@ -99,6 +101,9 @@ pub struct StatusArgs {
     engine: EngineSetFlags,
     #[command(flatten)]
     limits: HealthLimits,
+    /// Print [`lines`] in place of the table.
+    #[arg(skip)]
+    as_lines: bool,
 }
 
 impl StatusArgs {
@@ -214,6 +219,14 @@ pub fn run(args: &StatusArgs) -> CommandResult {
             true = quit_key.pressed() => Ok(DONE),
         }
     })
+}
+
+/// Prints a line of JSON for each deployment of these inputs, with the defaults of the command.
+pub(super) fn print_lines(names: Vec<String>, input: &InputFlags) -> CommandResult {
+    let matches = StatusArgs::augment_args(clap::Command::new("status")).get_matches_from(["status"]);
+    let defaults = <StatusArgs as clap::FromArgMatches>::from_arg_matches(&matches).map_err(fail)?;
+    let (selection, engine) = (input.selection.clone(), input.engine.clone());
+    run(&StatusArgs { names, selection, engine, as_lines: true, ..defaults })
 }
 
 async fn show(args: &StatusArgs, key_hint: &str) -> CommandResult {
@@ -424,8 +437,14 @@ impl<'a> StatusView<'a> {
         let args = self.args;
         let detail = DetailLevel { health_only: args.health_only, detailed: args.detailed };
         let mut statuses: Vec<_> = each_status(&self.collected).map(|(one, _)| one.clone()).collect();
-        if worst_first {
+        if worst_first || args.as_lines {
             statuses.shared_sort_by_key(|one| std::cmp::Reverse(one.health.level()));
+        }
+        if args.as_lines {
+            return statuses
+                .iter()
+                .map(|one| lines::to_line(one, self.invisible.contains(&one.deployment.id)))
+                .collect();
         }
         let one =
             each_status(&self.collected).next().filter(|_| statuses.len() == 1 && args.names.len() == 1);

@@ -26,6 +26,7 @@ use mcpp::base::config::diagnostic::{Finding, Severity};
 use mcpp::base::event::Event;
 use mcpp::base::event::time_resolution::DefaultZone;
 use mcpp::base::sorting::SharedSort as _;
+pub(super) use mcpp::pipeline::expr::quoted;
 use mcpp::pipeline::expr::{EvalScratch, Expr};
 use mcpp::pipeline::skipping::SearchTerms;
 use pasted::Pasted;
@@ -279,11 +280,6 @@ fn compile(
         return Err(to_problem(error));
     }
     Ok((query.expect("a query without errors is returned"), report.findings.iter().map(to_problem).collect()))
-}
-
-/// A text as a literal of the expression language.
-pub(super) fn quoted(text: &str) -> String {
-    format!("\"{}\"", text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n"))
 }
 
 #[cfg(test)]
