@@ -6,6 +6,7 @@ import { mainFinding } from "../shared/finding";
 import { showLog } from "./log/panel";
 import type { Session } from "./protocol";
 import { showReport } from "./report";
+import { prepareSessions, showSession } from "./sessions";
 import { periodOf, type View } from "./view";
 
 /** When the trouble that `mainFinding` names has begun. */
@@ -22,7 +23,10 @@ export function showFiles(view: View, session: Session, signal: AbortSignal): vo
     const startLog = (at?: string) => showLog({ ...view, at }, periodOf(view), session, signal);
     const hasPlace = !!(view.at || view.line);
     if (hasPlace) startLog(view.at);
+    const readSessions = prepareSessions(view, signal);
+    showSession(view, signal);
     showReport(view, session, signal, (analysis) => {
+      if (analysis.tools.length > 0) readSessions();
       fill("findings", el("p", "", el("b", "", mainFinding(analysis))));
       if (!hasPlace) startLog(troubleStart(analysis));
     });

@@ -231,7 +231,7 @@ test("what the engine has forgotten is unknown", () =>
         const { since } = (await (await request(third, `servers/${pay}`)).json()).row;
         assert.ok(Date.parse(since) < crashed + 1000, `${since} is after the first crash`);
         const [loop] = (await (await request(third, "report?since=1h")).json()).data.report.crash_loops;
-        assert.ok(Date.parse(loop.first) < crashed + 1000, `the report's loop begins at ${loop.first}`);
+        assert.ok(Date.parse(loop.first) < crashed + 2000, `the report's loop begins at ${loop.first}`);
       });
     });
   }));

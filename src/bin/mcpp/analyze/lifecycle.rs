@@ -32,11 +32,7 @@ pub(super) fn findings(totals: &mut Totals) -> (Vec<Exit>, Vec<CrashLoop>, Vec<C
         let (server, events) = (&totals.servers[deployment.server].name, &deployment.history.events);
         for events in events.chunk_by(|a, b| a.container == b.container) {
             let own = container_exits(deployment, server, events);
-            let mut found = crash_loops(&own);
-            if let Some(first) = found.first_mut() {
-                add_forgotten_crashes(first, deployment, events);
-            }
-            loops.extend(found);
+            loops.extend(crash_loops(&own, forgotten_crashes(deployment, events, &own)));
             exits.extend(own);
         }
         let containers = deployment.history.containers.iter();
@@ -79,44 +75,43 @@ fn container_exits(deployment: &Deployment, server: &str, events: &[ContainerEve
     exits
 }
 
-/// The runs of one container's crashes that reach the threshold of the health rule.
-fn crash_loops(exits: &[Exit]) -> Vec<CrashLoop> {
+/// The runs of one container's crashes that reach the threshold of the health rule. `forgotten` has the times of earlier ones.
+fn crash_loops(exits: &[Exit], forgotten: Vec<Nanos>) -> Vec<CrashLoop> {
     let limits = Thresholds::default().crash_loop;
-    let is_close = |a: &Exit, b: &Exit| b.timestamp.0.saturating_sub(a.timestamp.0) <= nanos(limits.within.0);
-    let crashes: Vec<&Exit> = exits.iter().filter(|exit| exit.is_crash).collect();
-    let runs = crashes.chunk_by(|a, b| is_close(a, b));
-    runs.filter(|run| {
-        run.windows(limits.restarts as usize).any(|some| is_close(some[0], some[some.len() - 1]))
-    })
-    .map(|run| {
-        let last = run[run.len() - 1];
-        CrashLoop {
-            deployment: last.deployment.clone(),
-            server: last.server.clone(),
-            exits: run.len() as u64,
-            first: run[0].timestamp,
-            last: last.timestamp,
-            cause: last.cause.clone(),
+    let is_close = |a: Nanos, b: Nanos| b.saturating_sub(a) <= nanos(limits.within.0);
+    let known = exits.iter().filter(|exit| exit.is_crash).map(|exit| (exit.timestamp.0, Some(exit)));
+    let crashes = Vec::from_iter(forgotten.into_iter().map(|time| (time, None)).chain(known));
+
+    let mut loops = Vec::new();
+    for run in crashes.chunk_by(|(a, _), (b, _)| is_close(*a, *b)) {
+        let is_loop =
+            run.windows(limits.restarts as usize).any(|some| is_close(some[0].0, some[some.len() - 1].0));
+        if is_loop && let [(first, _), .., (_, Some(last))] = run {
+            loops.push(CrashLoop {
+                deployment: last.deployment.clone(),
+                server: last.server.clone(),
+                exits: run.len() as u64,
+                first: Timestamp(*first),
+                last: last.timestamp,
+                cause: last.cause.clone(),
+            });
         }
-    })
-    .collect()
+    }
+    loops
 }
 
-/// Extends a loop with which a container's events begin. The engine drops old events, but the log still has each run's error.
-fn add_forgotten_crashes(run: &mut CrashLoop, deployment: &Deployment, events: &[ContainerEvent]) {
-    let max_pause = nanos(Thresholds::default().crash_loop.within.0);
-    let first_exit = events.iter().find(|event| matches!(event.action, Action::Exit { .. }));
-    let (Some(cause), Some(oldest)) = (&run.cause, events.first()) else { return };
-    if first_exit.is_none_or(|exit| exit.time != run.first.0) || deployment.history.containers.len() > 1 {
-        return;
+/// The times of a container's crashes before its oldest event. The engine drops old events, but the log still has each run's error.
+fn forgotten_crashes(deployment: &Deployment, events: &[ContainerEvent], exits: &[Exit]) -> Vec<Nanos> {
+    // A single exit does not show that this error is fatal.
+    let [first @ Exit { cause: Some(cause), .. }, second, ..] = exits else { return Vec::new() };
+    if second.cause != first.cause || deployment.history.containers.len() > 1 {
+        return Vec::new();
     }
 
+    let max_pause = nanos(Thresholds::default().crash_loop.within.0);
+    let repeats = deployment.history.repeats_before(cause, first.timestamp.0 + 1, max_pause);
     // The latest line explains the first known exit.
-    let repeats = deployment.history.repeats_before(cause, run.first.0 + 1, max_pause);
-    let earlier = Vec::from_iter(repeats.into_iter().skip(1).filter(|time| *time < oldest.time));
-    if let Some(first) = earlier.last() {
-        (run.first, run.exits) = (Timestamp(*first), run.exits + earlier.len() as u64);
-    }
+    repeats.into_iter().skip(1).filter(|time| *time < events[0].time).rev().collect()
 }
 
 /// The time in which a container has logged.
