@@ -88,6 +88,8 @@ pub struct ContainerRecord {
     /// The engine's restart count, and when it was polled.
     restart_count: Option<(u64, Nanos)>,
     has_run: bool,
+    /// Whether the engine has shown the removal of another container with its name.
+    has_predecessor: bool,
     /// When the latest poll that showed it active began.
     last_active: Nanos,
     /// Whether its engine has been unreachable since its latest poll.
@@ -139,6 +141,8 @@ impl ContainerRecord {
         if status.deployment.state.is_active() || is_failed_start || has_ended_unseen {
             (self.has_run, self.last_active) = (true, poll.began.unwrap_or(status.at));
         }
+        self.has_predecessor |=
+            poll.removed.values().any(|other| other.name.as_ref() == Some(&status.deployment.name));
         let has_calls = activity.is_some_and(|own| !own.totals.is_empty());
         self.has_served |= details.publishes_ports || has_calls && !details.uses_stdio();
         self.is_removed_on_exit = details.auto_remove && !details.serves_one_client();
@@ -432,7 +436,11 @@ impl Container<'_> {
         // Compose creates a container while its predecessor still runs.
         let is_first_run = restarts == 0 && self.details.finished.is_none();
         let first_start = if is_first_run { self.details.started } else { one.created };
-        one.is_single_container() && tool.last_error_at.is_some() && tool.last_error_at < first_start
+        // A line's own time may be coarse or slow, so an early failure alone shows no predecessor.
+        self.record.has_predecessor
+            && one.is_single_container()
+            && tool.last_error_at.is_some()
+            && tool.last_error_at < first_start
     }
 
     /// Whether the targets list it by name.

@@ -260,6 +260,25 @@ fn a_count_of_several_deployments_says_so() {
     }
 }
 
+#[test]
+fn failures_before_a_containers_start_are_its_own_unless_it_has_a_predecessor() {
+    for has_predecessor in [false, true] {
+        let (mut counts, failed_at) = (LogCounts::default(), NOW - MINUTE);
+        let emitter = Emitter { deployment: "web".into(), service: Service::new("", "github", "") };
+        let own =
+            ToolCounts { calls: 7, failures: 7, first_failure: Some(failed_at), ..ToolCounts::default() };
+        counts.tools.add(failed_at, (emitter, "pay".to_owned()), own);
+
+        let mut poll =
+            EnginePoll { statuses: vec![running("web", "github:1", NOW - SECOND)], ..EnginePoll::default() };
+        if has_predecessor {
+            poll.removed.entry("old".into()).or_default().name = Some("web".into());
+        }
+        let found = judge(poll, counts);
+        assert_eq!(found.contains("7 of 7"), !has_predecessor, "{found}");
+    }
+}
+
 fn judge_with_errors(status: DeploymentStatus, ages: impl Iterator<Item = i64>) -> String {
     let line = |age| ErrorLine::new(true, NOW - age * SECOND, "no token".into());
     let mut counts = LogCounts::default();
