@@ -7,6 +7,8 @@
 //! * It observes its targets from its creation to its latest exit. A proxy that is not selected observes nothing.
 //!
 //! The caller supplies container lists, inspections and events; this module performs no I/O.
+//!
+//! If that service has several replicas, all calls count for the first.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -2,6 +2,8 @@
 //!
 //! * Figures are computed like the Docker CLI's, so that both agree.
 //! * A figure that the engine does not report is `None`, never estimated.
+//!
+//! Rootless Docker reports CPU and memory only if cgroup v2 is delegated to the user.
 
 use std::io;
 use std::time::{Duration, Instant};

@@ -137,6 +137,9 @@ impl Checkpointer {
     }
 
     /// The shortest time between periodic checkpoints.
+    ///
+    /// A checkpoint takes about 1.5 KB per file, so the interval exceeds a second beyond 5,000 files, and is 4 seconds for
+    /// 20,000.
     pub(super) fn min_interval(&self) -> Duration {
         INTERVAL_PER_PARTITION * u32::try_from(self.lock().checkpoint.partitions.len()).unwrap_or(u32::MAX)
     }

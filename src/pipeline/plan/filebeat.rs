@@ -12,6 +12,10 @@
 //! * Decoded members that are `null` are left out at the top level.
 //! * After `add_host_metadata` and the like, processors see that metadata, not decoded members of its name.
 //! * `expand_keys` affects only `drop_fields` and `include_fields`. The output always nests dotted keys.
+//!
+//! After JSON decoding, only Docker's lines are joined. `overwrite_keys` decides only whether decoded JSON replaces
+//! `message`, `@timestamp` and `tags`. `equals` converts between numbers and text, and `timestamp` gives a zone such as
+//! `CEST` its real offset.
 
 mod autodiscover;
 mod condition;

@@ -17,6 +17,8 @@ pub struct BundleArgs {
 }
 
 /// Writes the bundle.
+///
+/// The bundle's file system must allow execution, and its path in the container must have no `:`, `;` or `$`.
 pub fn run(args: &BundleArgs) -> CommandResult {
     let folder = match (&args.folder, std::env::var_os("HOME")) {
         (Some(folder), _) => std::path::absolute(folder).unwrap_or_else(|_| folder.clone()),

@@ -32,6 +32,7 @@ fn parse(url: &str, setting: &str) -> Result<Uri, String> {
     format!("{scheme}{url}").parse().map_err(|_| format!("{setting} is no URL; write http://HOST:PORT"))
 }
 
+/// An entry of `NO_PROXY` must have no port.
 fn is_exempt(server: &Uri, no_proxy: &str) -> bool {
     // The matcher's `*` covers only names. It gets a placeholder, because it would drop the password that `kube` needs.
     let matcher = Matcher::builder().all("placeholder").no(no_proxy).build_lossy();

@@ -63,6 +63,9 @@ impl UpstreamClient {
 }
 
 /// The address of this machine that faces `peer`, unless that is a loopback address. No packet is sent.
+///
+/// Servers built with a Go SDK check `Host` on every connection to a loopback address, so the proxy connects to the address
+/// that the client has reached.
 fn own_address_for(peer: SocketAddr) -> Option<IpAddr> {
     let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
     if peer.ip().is_loopback() {

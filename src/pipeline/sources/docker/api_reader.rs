@@ -35,6 +35,9 @@
 //!
 //! Before version 23, a follower stalls at most rotations of a small compressed log, so the reader polls such a log
 //! whenever it grows.
+//!
+//! If a container restarts several times while it is not followed, the engine knows only the latest restart. At a quick
+//! earlier one, a run's last record may be joined with the next run's first lines.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;

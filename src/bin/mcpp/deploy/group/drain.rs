@@ -1,4 +1,6 @@
 //! Waits until the old replicas of a group have no sessions. It holds no lock meanwhile, so a rollback stays possible.
+//!
+//! Just after its own restart, the balancer does not know which sessions a draining replica still has.
 
 use std::time::Duration;
 

@@ -40,6 +40,9 @@ fn to_claim_name(volume: &str) -> String {
 }
 
 /// The label of the pods that mount a claim.
+///
+/// A claim is `ReadWriteOnce`. To spread its pods over nodes, a user changes it to `ReadWriteMany` and removes the
+/// `affinity` before the first apply.
 fn claim_label(claim: &str) -> String {
     format!("volume.mcpp/{claim}")
 }

@@ -6,6 +6,9 @@
 //! * While the log clock catches up, no alert starts to fire, so a problem that is over stays unreported.
 //! * Missing data resolves nothing. That includes lost state: an alert that only the receivers remember is *recovered*,
 //!   and fires until its rule finds it again or has had the time to.
+//!
+//! Every evaluation rewrites the saved state, about 3 kB for a template with five tools that are called once a minute. If
+//! the data directory is full, the rules keep working, but after a kill events may count twice or not at all.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

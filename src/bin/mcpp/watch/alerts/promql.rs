@@ -6,6 +6,10 @@
 //!
 //! `syntax` runs the parser, `compile` turns its output into a `tree`, `eval` evaluates the tree, and `analysis`
 //! reasons about it without data.
+//!
+//! Results differ from Prometheus 3 in four ways. `le="1"` also matches the bucket `le="1.0"`; `\w`, `\d` and `\s` also
+//! match characters outside ASCII; `label_replace` and `label_join` fail if their results differ only in the metric name;
+//! and a comparison with an ambiguous match fails only if several pairs pass it.
 
 mod analysis;
 mod compile;
@@ -32,6 +36,9 @@ const LOOK_BACK: Duration = Duration::from_secs(300);
 
 /// The labels that describe a deployment. A query adds them to each series with `deployment` as it reads the series, so
 /// that stored counters keep their identity when these labels appear or change.
+///
+/// `without (deployment)` and `ignoring (deployment)` drop these labels too, unless the metric has them as labels of its
+/// own.
 pub(super) const DEPLOYMENT_LABELS: [&str; 2] = ["template", "team"];
 
 /// A set of label names.

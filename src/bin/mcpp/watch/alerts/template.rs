@@ -5,6 +5,8 @@
 //! * The text, each intermediate value, the loops and the output are bounded.
 //!
 //! The output is not escaped. Each receiver does that for its own format.
+//!
+//! Unlike Prometheus, a template prints large values without an exponent.
 
 mod checker;
 mod functions;

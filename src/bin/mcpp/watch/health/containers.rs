@@ -207,6 +207,9 @@ impl ContainerRecord {
     }
 
     /// Decides why the latest run ended; see [`EnginePoll::omits_stops`].
+    ///
+    /// Docker keeps 256 events, none across its own restart, and each `docker exec` or health check uses three. Podman 4
+    /// omits some stops and reports no OOM kills. Without an event, the exit code and the restart policy decide.
     fn classify_exit(&mut self, status: &DeploymentStatus, details: &Details, omits_stops: bool) {
         let (one, events) = (&status.deployment, &status.events);
         if std::mem::replace(&mut self.run, details.started) != details.started || one.state.is_active() {

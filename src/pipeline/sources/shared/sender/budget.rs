@@ -5,6 +5,8 @@
 //! * Half of the budget is a reserve for partitions with nothing in flight, so that stalled partitions do not stop the
 //!   others. Batches shrink as the reserve is used.
 //! * For a time-ordered merge the reserve is unlimited, because the merge needs a batch of every partition.
+//!
+//! The budget can be exceeded briefly, as when a log's lines suddenly become much shorter, or `unnest` multiplies them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
