@@ -140,10 +140,10 @@ impl LogRequest {
         self
     }
 
-    /// Declares that the caller needs no record outside a period.
+    /// Declares that the caller needs no record outside a period. An earlier start that it has declared stays.
     pub fn needs_period(self, period: Period) -> LogRequest {
         self.declare(|need| {
-            need.since = period.since;
+            need.since = period.since.map(|since| need.since.unwrap_or(since).min(since));
             need.until = period.until;
         })
     }

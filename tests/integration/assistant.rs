@@ -162,6 +162,46 @@ fn no_call_reaches_a_secret_or_anything_that_the_user_has_not_named() {
     );
 }
 
+#[test]
+fn a_server_is_selected_by_its_whole_name_and_its_labels_are_masked() {
+    let dir = test_dir();
+    let line = |service: &str, number: u32| {
+        let line = json!({
+            "timestamp": "2026-03-10T01:00:00Z", "level": "INFO", "message": "up", "deployment": format!("shop-{service}-{number}"),
+            "container": format!("{number:064x}"), "compose_project": "shop", "compose_service": service, "labels": { "api_token": "hunter2hunter2" },
+        });
+        format!("{line}\n")
+    };
+    let log = write_file(
+        dir.path(),
+        "export.ndjson",
+        &[line("api", 1), line("api", 2), line("my-api", 3)].concat(),
+    );
+    let mut client = Client::start(mcpp(["mcp", &log]));
+
+    for (server, count) in [("api", 2), ("API-2", 1), ("shop-my-api-3", 1), ("my-api", 1)] {
+        let (_, data) = client.call("query", json!({ "query": "stats count()", "server": server }));
+        assert_eq!(data, format!("{{\"count\":{count}}}\n"), "{server}");
+    }
+    client.assert_mistake("report", json!({ "server": "other/api" }), "no log of a server");
+    let (_, data) = client.call("query", json!({ "query": "stats count() by labels.api_token" }));
+    assert!(data.contains("****") && !data.contains("hunter"), "{data}");
+    client.call("report", json!({ "top": "3" }));
+}
+
+#[test]
+fn a_call_ends_with_its_server() {
+    let dir = test_dir();
+    let log = endless_log(dir.path());
+    let mut client = Client::start(mcpp(["mcp", &log, "--time-limit=1h"]));
+    client.begin("tools/call", json!({ "name": "report", "arguments": {} }));
+    // This waits for the call to open the log.
+    let mut writer = std::fs::File::options().write(true).open(&log).unwrap();
+
+    drop(client);
+    wait_until("its end", || std::io::Write::write_all(&mut writer, b"\n").is_err());
+}
+
 /// A log whose reading never ends.
 fn endless_log(dir: &Path) -> String {
     let path = dir.join("endless.log");

@@ -117,6 +117,9 @@ fn a_session_is_inferred_until_a_pause_and_keeps_its_id_in_another_period() {
     let command = || mcpp(["sessions", &write_file(dir.path(), "shop.log", &log), "--format=json"]);
     let later = command().args(["--since=2026-03-10T00:20Z"]).output().json();
     assert_eq!(command().args(["--id", later[0]["id"].as_str().unwrap()]).output().json().len(), 2);
+    let whole = command().output().json();
+    let flags = ["--since=2026-03-10T00:20Z", "--id", whole[0]["id"].as_str().unwrap()];
+    assert_eq!(command().args(flags).output().json().len(), 1);
 }
 
 #[test]
@@ -203,4 +206,67 @@ fn a_call_with_its_result_takes_one_line_in_logs() {
         line.contains(r#"arguments={"id":7} result=a long line a"#) && line.chars().count() < 120,
         "{line}"
     );
+}
+
+#[test]
+fn each_user_of_a_shared_session_has_their_own_calls() {
+    let of = |second: Nanos, user: &str, error: Value| {
+        let (id, hash) = ("00000000000a", "0000000000000001");
+        let mut more = json!({ "mcp.session.id": id, "user.id": user, "mcpp.arguments.hash": hash, "mcpp.result.hash": hash });
+        if !error.is_null() {
+            more["error.type"] = error;
+        }
+        call(second * SECOND, "pay", more)
+    };
+    let log = [
+        of(1, "ann", Value::Null),
+        of(2, "cy", Value::Null),
+        of(3, "di", Value::Null),
+        of(4, "bob", json!("tool")),
+    ]
+    .concat();
+
+    let users = |flags: &[&str]| Value::from_iter(rows(&log, flags).iter().map(|row| row["user"].clone()));
+    assert_eq!(users(&["--failed"]), json!(["bob"]));
+    assert_eq!(users(&["--id=00000000000a"]), json!(["ann", "cy", "di", "bob"]));
+    assert_eq!(users(&["--id=00000000000a", "--user=Bob"]), json!(["bob"]));
+    assert!(run(&log, &["sessions", "--id=00000000000a"]).text().contains("✗ bob: pay"));
+    assert!(!run(&log, &["analyze"]).text().contains("LOOPS"));
+}
+
+#[test]
+fn a_loop_is_found_across_sessions_and_after_a_result_has_changed() {
+    let hash = |number: Nanos| format!("{number:016x}");
+    let failures = (1..=4).map(|at| {
+        let more = json!({ "mcp.session.id": format!("{at:012x}"), "user.id": "bob", "mcpp.arguments.hash": hash(1), "error.type": "tool" });
+        call(at * SECOND, "pay", more)
+    });
+    let reads = [(1, 1), (2, 2), (60, 3), (61, 3), (62, 3)].map(|(minute, result)| {
+        let more = json!({ "mcp.session.id": "00000000000a", "mcpp.arguments.hash": hash(1), "mcpp.result.hash": hash(result) });
+        call(minute * MINUTE, "read", more)
+    });
+
+    let report =
+        run(&String::from_iter(failures.chain(reads)), &["analyze", "--format=json"]).json_document();
+    let figures = |row: &Value| json!([row["tool"], row["sessions"], row["repeats"], row["tokens"]]);
+    assert_eq!(
+        Value::from_iter(report["loops"].as_array().unwrap().iter().map(figures)),
+        json!([["pay", 4, 3, null], ["read", 1, 2, null]])
+    );
+}
+
+#[test]
+fn a_refused_call_has_its_own_time_and_a_hung_call_overlaps_it() {
+    let hung = json!({ "message": "tool call running", "mcpp.elapsed_ms": 10_000.0, "mcp.session.id": "00000000000b" });
+    let refused =
+        json!({ "mcp.session.id": "00000000000a", "error.type": "protocol", "mcpp.delay_ms": 10_000.0 });
+    let log = [
+        call(10 * SECOND, "wait", hung).replace(r#""duration_ms":100.0,"#, ""),
+        "2026-03-10T00:00:19.950Z WARN unknown session\n".to_owned(),
+        call(30 * SECOND, "pay", refused),
+    ];
+
+    let found = &rows(&log.concat(), &["--id=00000000000a"])[0];
+    assert!(found["start"].as_str().unwrap().contains("00:00:19.9"), "{found}");
+    assert_eq!(json!([found["lines"][0]["text"], found["overlapping_calls"]]), json!(["unknown session", 1]));
 }

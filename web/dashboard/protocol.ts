@@ -360,7 +360,11 @@ export type SessionList = { rows: Array<SessionSummary>,
 /**
  * The number that the rows are the latest of.
  */
-total: number, };
+total: number,
+/**
+ * What the logs do not show.
+ */
+notes: Array<string>, coverage: Coverage, };
 
 /**
  * `GET sessions` with `id` and `zone` too: the output of `mcpp sessions --id`. 404 if the period has no such session.

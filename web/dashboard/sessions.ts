@@ -74,7 +74,8 @@ export function prepareSessions(view: View, signal: AbortSignal): () => void {
     const classes = titles.map((_, at) => (at < 4 ? "" : "number"));
     const body = rows.map((row) => cells(row, view));
     const content = body.length > 0 ? table("Sessions", titles, classes, body) : empty("The range has none.");
-    update(byId("sessions"), title, content, list.rows.length > rows.length && more);
+    const gaps = [...coverageNotes(list.coverage), ...list.notes.map((note) => el("p", "notice", note))];
+    update(byId("sessions"), title, ...gaps, content, list.rows.length > rows.length && more);
   }
 
   function read(): void {

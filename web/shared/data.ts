@@ -42,7 +42,7 @@ interface ResultCost {
   tokens: number;
 }
 
-export type Loop = Required<Subject> & { sessions: number; repeats: number; tokens: number; session: string };
+export type Loop = Required<Subject> & { sessions: number; repeats: number; tokens: number | null; session: string };
 
 export interface ContainerEvent {
   server: string;

@@ -34,7 +34,7 @@ export function showRelaySections(report: Report, { server, hasRange, worstSessi
   const own = <T extends { server: string }>(rows: T[] = []) =>
     rows.filter((row) => server === undefined || row.server === server);
   const note = (text = "") => (hasRange ? `${text} This is about the whole period.` : text);
-  const command = (loop: Loop) => el("code", "", `mcpp sessions --id ${loop.session}`);
+  const command = (loop: Loop) => el("code", "", `mcpp sessions INPUT --id ${loop.session}`);
 
   section(
     "loops",
@@ -81,7 +81,7 @@ export function showRelaySections(report: Report, { server, hasRange, worstSessi
     own(report.clients).map((row) => [
       shortName(row.server),
       row.client ?? format.UNKNOWN,
-      ...[row.sessions, row.calls, row.errors].map(format.count),
+      ...[row.sessions || undefined, row.calls, row.errors].map(format.count),
     ]),
   );
   section(

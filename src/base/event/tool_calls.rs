@@ -127,6 +127,9 @@ pub const VIOLATION: &str = "mcpp.violation";
 pub const TOLERATED: &str = "mcpp.tolerated";
 /// Marks one about a call that its client has cancelled for a timeout.
 pub const TIMED_OUT: &str = "mcpp.timed_out";
+
+/// The milliseconds from the end of a refused call to its line, during which a relay has waited for its repetition.
+pub const DELAY: &str = "mcpp.delay_ms";
 /// The number of tools in the answer to `tools/list`. It is 0 only if the whole list is empty.
 pub const LISTED_TOOLS: &str = "mcpp.response.tools";
 /// The revision that a server has chosen, if it is newer than the one that its client has asked for.

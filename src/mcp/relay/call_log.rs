@@ -13,14 +13,14 @@ use hyper::StatusCode;
 
 use super::LogOptions;
 use super::call_table::{
-    AccessRequest, Call, CallEnd, CallEvent, CallSession, Channel, MAX_TEXT, Notice, Reporter, ServerExit,
-    masked,
+    AccessRequest, Call, CallEnd, CallEvent, CallSession, Channel, MAX_TEXT, MAX_USER, Notice, Reporter,
+    ServerExit, masked,
 };
 use super::log_queue::{ATOMIC_WRITE, LogQueue};
 use super::scanner::MAX_TOOL_BYTES;
 use crate::base::event::time::TimeWriter;
 use crate::base::event::tool_calls::{
-    ABOUT_INPUT, ARGUMENTS_HASH, ERROR_MARK, INFERRED_SESSION, LISTED_TOOLS, LOCKED_OUT, NAME_MAX,
+    ABOUT_INPUT, ARGUMENTS_HASH, DELAY, ERROR_MARK, INFERRED_SESSION, LISTED_TOOLS, LOCKED_OUT, NAME_MAX,
     NEWER_REVISION, RESULT_HASH, TIMED_OUT, TOLERATED, VIOLATION, session_hash,
 };
 use crate::base::event::{ErrorClass, Nanos, unix_now};
@@ -335,7 +335,7 @@ impl CallLog {
         if let Some(CallSession::Inferred(_)) = call.session {
             line.raw(INFERRED_SESSION, true);
         }
-        line.text("user.id", call.user.as_deref().unwrap_or_default(), MAX_SHORT);
+        line.text("user.id", call.user.as_deref().unwrap_or_default(), MAX_USER);
         line.word("network.transport", if self.transport == Transport::Stdio { "pipe" } else { "tcp" });
         if let Some(address) = call.address {
             line.word("client.address", address);
@@ -361,6 +361,9 @@ impl CallLog {
 fn add_outcome(line: &mut Line, end: &CallEnd<'_>, has_error_text: bool) {
     if let Some(duration) = end.duration {
         line.milliseconds("duration_ms", duration);
+    }
+    if let Some(delay) = end.delay {
+        line.milliseconds(DELAY, delay);
     }
     if let Some(error) = end.error {
         line.word("error.type", error.as_str());

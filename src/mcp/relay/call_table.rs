@@ -72,6 +72,9 @@ const TOOL_CALL: &str = "tools/call";
 /// Bytes kept of an id, a client's name and a revision.
 const MAX_LABEL: usize = 64;
 
+/// Maximum length of a user's name.
+pub const MAX_USER: usize = 200;
+
 /// Bytes kept of masked arguments, results and error texts.
 pub const MAX_TEXT: usize = 800;
 
@@ -219,6 +222,8 @@ pub struct CallEnd<'a> {
     pub error: Option<ErrorClass>,
     /// `None` if the time of the end is unknown.
     pub duration: Option<Duration>,
+    /// How long ago it has ended, if its report has waited for a repetition.
+    pub delay: Option<Duration>,
     /// The JSON-RPC error code.
     pub code: Option<i64>,
     /// The HTTP status.
@@ -889,7 +894,7 @@ impl<R: Reporter> CallTable<R> {
     fn abandon(&mut self, serial: u64, now: Instant) {
         match self.calls.get(&serial) {
             Some(call) if call.is_unattended() => self.end(serial, CallEnd::default(), None),
-            Some(Call { refusal: Some(_), .. }) => self.end_refused(serial),
+            Some(Call { refusal: Some(_), .. }) => self.end_refused(serial, now),
             // The time that a call spent without a connection is not the tool's.
             Some(Call { carrier: Some(Link::Stream(..)), .. }) => {
                 self.end(serial, CallEnd { error: Some(ErrorClass::Lost), ..CallEnd::default() }, None);
@@ -958,6 +963,11 @@ fn truncated(text: &[u8], limit: usize) -> Box<str> {
 /// A short text that many calls share; `None` if it is empty.
 pub fn label(text: &[u8]) -> Option<Arc<str>> {
     (!text.is_empty()).then(|| truncated(text, MAX_LABEL).into())
+}
+
+/// A user's name; `None` if it is empty. Names such as Amazon's differ only at their end.
+pub fn user_name(text: &[u8]) -> Option<Arc<str>> {
+    (!text.is_empty()).then(|| truncated(text, MAX_USER).into())
 }
 
 /// The start of a text, with its secrets masked.

@@ -32,6 +32,7 @@ use super::{Concealment, Map, Stage, StageKind};
 
 mod chosen_values;
 mod clean_fields;
+mod labels;
 mod masked_keys;
 mod open_keys;
 
@@ -265,6 +266,7 @@ impl Map for Redact {
     }
 
     fn apply(&self, batch: &mut Batch) {
+        labels::mask(batch);
         let Some(chosen) = &self.chosen else {
             self.mask_secrets(batch, &BatchValues::default());
             return;

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::cell::RefCell;
 
+use crate::base::event::span_fields::STATUS_MESSAGE;
 use crate::base::event::{Event, Field, Level, Value};
 use crate::base::lexer::error_words::{self, is_empty_value, says_something};
 use crate::base::lexer::{literals, traceback};
@@ -15,8 +16,14 @@ use super::{ERROR_KEYS, ToolSummary, clean, is_relayed_call};
 const MAX_LEN: usize = 300;
 
 /// Keys that are tried after [`ERROR_KEYS`].
-const MORE_KEYS: [&[u8]; 5] =
-    [b"err.message", b"mcp.error.message", b"exception.message", b"reason", b"result"];
+const MORE_KEYS: [&[u8]; 6] = [
+    b"err.message",
+    b"mcp.error.message",
+    b"exception.message",
+    STATUS_MESSAGE.as_bytes(),
+    b"reason",
+    b"result",
+];
 
 /// The error text that a rule has matched, else the first field of the record that has one.
 pub fn field<'a>(event: &Event<'a>) -> Option<Value<'a>> {

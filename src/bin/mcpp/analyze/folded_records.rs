@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use rustc_hash::FxHashMap;
 use serde::Serialize;
+use xxhash_rust::xxh3::xxh3_64;
 
 use super::log_name::log_name;
 use super::report::Timestamp;
@@ -42,10 +43,10 @@ pub struct FoldedRecord {
     pub text: String,
 }
 
-/// The groups by server, level and pattern.
+/// The groups by server, level and the hash of their pattern.
 #[derive(Default)]
 pub struct Groups {
-    all: FxHashMap<(String, Option<Level>, String), FoldedRecord>,
+    all: FxHashMap<(String, Option<Level>, u64), FoldedRecord>,
     /// The number of records.
     pub records: u64,
     /// Whether groups were dropped. One that has logged again since then lacks its earlier records.
@@ -53,7 +54,7 @@ pub struct Groups {
 }
 
 impl Groups {
-    fn add(&mut self, key: (String, Option<Level>, String), new: FoldedRecord) {
+    fn add(&mut self, key: (String, Option<Level>, u64), new: FoldedRecord) {
         let Some(known) = self.all.get_mut(&key) else {
             self.all.insert(key, new);
             return;
@@ -75,12 +76,12 @@ impl Groups {
 }
 
 fn shortened(text: String) -> String {
-    if text.len() <= 2 * TEXT_END_BYTES {
+    if text.len() <= 2 * TEXT_END_BYTES + 40 {
         return text;
     }
     let (start, end) =
         (text.floor_char_boundary(TEXT_END_BYTES), text.ceil_char_boundary(text.len() - TEXT_END_BYTES));
-    format!("{} … {}", &text[..start], &text[end..])
+    format!("{} … ({} bytes cut) … {}", &text[..start], end - start, &text[end..])
 }
 
 /// The reducer. Clones share their groups.
@@ -111,9 +112,12 @@ impl Reducer for RecordFolder {
                 .or(origin.counted_as())
                 .unwrap_or_else(|| log_name(batch))
                 .to_owned();
-            let (text, time) = (shortened(text_of(&Event { batch, index })), event_time(row).map(Timestamp));
-            let (key, level) =
-                ((server.clone(), row.level, cached_mask(&text)), row.level.map(Level::as_str));
+            let (text, time) = (text_of(&Event { batch, index }), event_time(row).map(Timestamp));
+            let (key, level) = (
+                (server.clone(), row.level, xxh3_64(cached_mask(&text).as_bytes())),
+                row.level.map(Level::as_str),
+            );
+            let text = shortened(text);
             groups.records += 1;
             groups.add(key, FoldedRecord { count: 1, first: time, last: time, server, level, text });
         }

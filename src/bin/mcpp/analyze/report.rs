@@ -203,8 +203,8 @@ pub struct LoopRow {
     pub sessions: u64,
     /// Their wasted calls.
     pub repeats: u64,
-    /// The estimated tokens of those requests and responses.
-    pub tokens: u64,
+    /// The estimated tokens of those requests and responses, if the log has their sizes.
+    pub tokens: Option<u64>,
     /// The id of the session that has wasted most.
     pub session: String,
 }

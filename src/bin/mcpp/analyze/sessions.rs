@@ -25,6 +25,7 @@ use evidence::ServerLine;
 use mcpp::base::event::reducer::Reducer;
 use mcpp::base::event::{Batch, Nanos};
 use mcpp::base::sorting::SharedSort as _;
+use mcpp::base::wording::count;
 use mcpp::mcp::calls::tool_events::for_each_tool_event;
 use mcpp::mcp::calls::tool_lists::estimated_tokens;
 use mcpp::pipeline::sinks::shared::SummarySink;
@@ -32,6 +33,7 @@ use mcpp::pipeline::sinks::shared::time_merge::external_sort::{ExternalSort, Sor
 pub use selector::SessionSelector;
 pub(super) use sorted_calls::SortedCalls;
 use sorted_calls::Step;
+use tally::{Loop, known_sum};
 
 /// The most calls that are shown of one session.
 const MAX_SHOWN_CALLS: usize = 20_000;
@@ -99,6 +101,8 @@ pub struct SessionRow {
 pub struct CallRow {
     /// When it began.
     pub start: Timestamp,
+    /// Its user. A gateway may share a session among several.
+    pub user: Option<String>,
     /// The tool, if the log names it.
     pub tool: Option<String>,
     /// `ok`, `failed`, `open` or `unknown`.
@@ -158,10 +162,8 @@ pub struct SessionFilter {
 
 impl SessionFilter {
     fn selects(&self, row: &SessionRow) -> bool {
-        let is_user = |wanted: &String| {
-            row.user.as_ref().is_some_and(|own| own.to_lowercase() == wanted.to_lowercase())
-        };
-        (!self.has_failed || row.failed > Some(0)) && self.user.as_ref().is_none_or(is_user)
+        (!self.has_failed || row.failed > Some(0))
+            && selector::is_user(self.user.as_deref(), row.user.as_deref())
     }
 }
 
@@ -178,6 +180,26 @@ pub struct SessionCounts {
     pub without_outcomes: u64,
     /// Calls that are in no session, because they have no time.
     pub untimed_calls: u64,
+}
+
+impl SessionCounts {
+    /// Says what a list lacks.
+    pub fn to_notes(self, filter: &SessionFilter) -> Vec<String> {
+        let mut notes = Vec::new();
+        if self.untimed_calls > 0 {
+            notes.push(format!("no session has the {} without a time", count(self.untimed_calls, "call")));
+        }
+        if filter.has_failed && self.without_outcomes > 0 {
+            let sessions = count(self.without_outcomes, "session");
+            notes.push(format!(
+                "the logs do not show the failures of {sessions}; `mcpp doctor` says how to log them"
+            ));
+        }
+        if self.all == 0 {
+            notes.push("the logs show no tool call; `mcpp doctor` says how to log them".to_owned());
+        }
+        notes
+    }
 }
 
 /// The reducer that collects calls. Clones share them.
@@ -353,12 +375,15 @@ impl ShownCalls {
         let has_same_result =
             call.outcome == Outcome::Failed || result.is_some() && result == call.result_hash;
         let same_as_previous = self.rows.last().is_some_and(|last| {
-            let is_same_call =
-                last.tool == call.tool && arguments.is_some() && arguments == call.arguments_hash;
+            let is_same_call = last.tool == call.tool
+                && last.user == call.user
+                && arguments.is_some()
+                && arguments == call.arguments_hash;
             is_same_call && has_same_result && last.error == call.error && last.texts.reason == texts.reason
         });
         self.rows.push(CallRow {
             start: Timestamp(call.start),
+            user: call.user.clone(),
             tool: call.tool.clone(),
             outcome: call.outcome,
             error: call.error.clone(),
@@ -377,19 +402,19 @@ impl ShownCalls {
 
 /// The tools at which sessions go in circles, the most wasteful first.
 pub(super) fn find_loops(calls: SortedCalls) -> io::Result<Vec<LoopRow>> {
-    let mut all = BTreeMap::<(String, String), (LoopRow, (u64, u64))>::new();
+    let mut all = BTreeMap::<(String, String), (LoopRow, (Option<u64>, u64))>::new();
     calls.walk(|step| {
         let Step::End(tally) = step else { return Ok(()) };
-        for (tool, waste) in tally.loops() {
+        for (tool, Loop { waste, session }) in tally.loops() {
             let server = tally.first.server.clone();
             let (row, worst) = all
                 .entry((server.clone(), tool.clone()))
-                .or_insert_with(|| (LoopRow { server, tool, ..LoopRow::default() }, (0, 0)));
-            row.sessions += 1;
+                .or_insert_with(|| (LoopRow { server, tool, ..LoopRow::default() }, (None, 0)));
+            row.sessions += if tally.first.is_across_sessions { waste.calls + 1 } else { 1 };
             row.repeats += waste.calls;
-            row.tokens = row.tokens.saturating_add(estimated_tokens(waste.bytes));
+            row.tokens = known_sum(row.tokens, waste.bytes.map(estimated_tokens));
             if (waste.bytes, waste.calls) > *worst {
-                (*worst, row.session) = ((waste.bytes, waste.calls), tally.id());
+                (*worst, row.session) = ((waste.bytes, waste.calls), session.unwrap_or_else(|| tally.id()));
             }
         }
         Ok(())

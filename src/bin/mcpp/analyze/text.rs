@@ -282,7 +282,8 @@ fn relay_sections(report: &Report) -> [Section; 6] {
         vec![
             subject(&row.server, None),
             client,
-            grouped(row.sessions),
+            // It counts handshakes, which a period or a stateless client may lack.
+            if row.sessions > 0 { grouped(row.sessions) } else { UNKNOWN.to_owned() },
             grouped(row.calls),
             grouped(row.errors),
             String::new(),
@@ -363,13 +364,14 @@ fn sections(report: &Report, top: usize) -> Vec<Section> {
         Some(vec![subject(&tool.server, tool.tool.as_deref()), tool.logged.as_ref()?.to_string()])
     });
     let circles = report.loops.iter().map(|row| {
-        let figures = [row.sessions, row.repeats, row.tokens].map(grouped);
-        [
-            &[subject(&row.server, Some(&row.tool))],
-            &figures[..],
-            &[format!("mcpp sessions --id {}", row.session)],
+        let tokens = row.tokens.map_or(UNKNOWN.to_owned(), grouped);
+        vec![
+            subject(&row.server, Some(&row.tool)),
+            grouped(row.sessions),
+            grouped(row.repeats),
+            tokens,
+            row.session.clone(),
         ]
-        .concat()
     });
     let [outputs, tool_changes, requests, clients, lists, results] = relay_sections(report);
     let tables = [
@@ -378,7 +380,7 @@ fn sections(report: &Report, top: usize) -> Vec<Section> {
         tools("TOOLS, worst first", &report.tools),
         section("LOGGED WITH THE FAILURES", &["tool", "line"], 1, logged.collect()),
         section(
-            "LOOPS: repeated calls with the same outcome",
+            "LOOPS: repeated calls with the same outcome (mcpp sessions INPUT --id ID)",
             &["tool", "sessions", "repeats", "tokens", "worst session"],
             1,
             circles.collect(),

@@ -80,12 +80,12 @@ impl Start {
 /// A command's notices, with the arguments of the tools in place of its flags.
 fn to_notes(notices: &str) -> String {
     static FLAG: LazyLock<Regex> = LazyLock::new(|| {
-        Regex::new(r"--(since|until|compare|top|user|failed|id)\b").expect("the pattern is valid")
+        Regex::new(r"--(since|until|compare|top|user|failed|id)([^\w-]|$)").expect("the pattern is valid")
     });
     let lines = notices.lines().map(|line| line.strip_prefix("mcpp: ").unwrap_or(line));
     let text = mask_log_text(&Vec::from_iter(lines.filter(|line| !line.trim().is_empty())).join("\n"));
 
-    let Start { text, omitted_lines, .. } = Start::of(&FLAG.replace_all(&text, "`$1`"), NOTES_BYTES);
+    let Start { text, omitted_lines, .. } = Start::of(&FLAG.replace_all(&text, "`$1`$2"), NOTES_BYTES);
     if omitted_lines > 0 { format!("{text}(and {})\n", count(omitted_lines, "more note")) } else { text }
 }
 

@@ -5,7 +5,6 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::server_name::ServerName;
 use mcpp::base::config::suggest;
 use mcpp::base::event::Level;
 use mcpp::pipeline::expr::quoted;
@@ -47,7 +46,7 @@ pub struct ReportQuestion {
 
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct SearchQuestion {
-    /// Words that must all occur, in any case
+    /// Words that must all occur, in any case. No OR
     pub text: Option<String>,
     /// At least DEBUG, INFO, WARN or ERROR. Failed calls count as ERROR
     pub level: Option<String>,
@@ -69,6 +68,8 @@ pub struct SessionsQuestion {
     pub user: Option<String>,
     /// Only those with a failed call
     pub failed: Option<bool>,
+    /// Rows of the list
+    pub top: Option<u16>,
     #[serde(flatten)]
     pub selection: Selection,
 }
@@ -83,8 +84,8 @@ const SEARCH_LOGS: &str = "Find log records, latest first. Records that differ o
     and counted, with the latest as the example.";
 
 const QUERY: &str = r#"Count, rank and measure records. Steps, joined by |: where CONDITION; stats F(VALUE) [as NAME], … [by KEY|1h, …]; top N KEY; sort KEY [desc]; head N; fields VALUE, …; set NAME = VALUE.
-F: count sum avg min max first last distinct p50 p95. count(X) counts where X exists or holds.
-Fields: timestamp level message pattern deployment (container) template (kind of server) tool.name tool.call tool.error tool.duration, and a record's own.
+F: count sum avg min max first last distinct p50 p95. count(X) counts where X exists or holds; a condition tests that with exists(X).
+Fields: timestamp (UTC) level message pattern deployment (container) template (kind of server) tool.name tool.call tool.error tool.duration, and a record's own, such as mcpp.client or client_id; `head 1` shows them.
 where level >= ERROR and message contains "timeout" | stats count() by deployment, 1h
 stats count(tool.call) as calls, count(tool.error) as failed, p95(tool.duration) by tool.name | sort p95 desc | head 5
 where tool.duration > 2s | sort timestamp desc | head 3"#;
@@ -125,6 +126,17 @@ pub fn tools() -> Vec<Tool> {
 /// The most bytes of an argument.
 const MAX_ARGUMENT: usize = 4000;
 
+/// Models write `"3"` or `3.0` for 3, and a number for a text of digits.
+fn converted(value: &Value, expected: &str) -> Option<Value> {
+    match (expected, value) {
+        ("string", Value::Number(number)) => Some(number.to_string().into()),
+        ("boolean", Value::String(text)) => text.parse::<bool>().ok().map(Value::from),
+        ("integer", Value::String(text)) => text.parse::<u16>().ok().map(Value::from),
+        ("integer", Value::Number(number)) => number.as_f64().map(|number| Value::from(number as u16)),
+        _ => None,
+    }
+}
+
 impl Question {
     /// Reads the arguments of a tool. An error has the remedy.
     pub fn parse(tool: &Tool, mut arguments: JsonObject) -> Result<Question, String> {
@@ -135,7 +147,7 @@ impl Question {
         let properties = &tool.input_schema["properties"];
         let names =
             Vec::from_iter(properties.as_object().into_iter().flatten().map(|(name, _)| name.as_str()));
-        for (name, value) in &arguments {
+        for (name, value) in &mut arguments {
             let Some(expected) = properties[name]["type"].as_str() else {
                 let near = suggest::near_miss(name, names.iter().copied())
                     .map(|near| format!("did you mean `{near}`? "));
@@ -146,6 +158,9 @@ impl Question {
                     tool.name
                 ));
             };
+            if let Some(meant) = converted(value, expected) {
+                *value = meant;
+            }
             match (expected, value) {
                 ("string", Value::String(text)) if text.len() > MAX_ARGUMENT => {
                     return Err(format!("`{name}` has over {MAX_ARGUMENT} bytes; shorten it"));
@@ -163,7 +178,7 @@ impl Question {
     /// How to get a shorter or faster answer.
     pub fn advice(&self) -> &'static str {
         match self {
-            Question::Status(_) => "the worst servers come first; ask `report` about any other",
+            Question::Status(_) => "ask `report` about one `server`",
             Question::Report(_) => "narrow it with `server`, `since` and `until`, or lower `top`",
             Question::SearchLogs(_) => {
                 "narrow it with `text`, `level` or `server`, or go back in time with `until`"
@@ -173,12 +188,6 @@ impl Question {
             }
             Question::Sessions(_) => "narrow it with `since`, `until`, `server` or `user`",
         }
-    }
-}
-
-impl Selection {
-    pub fn server(&self) -> Option<ServerName> {
-        self.server.as_deref().map(ServerName::new)
     }
 }
 

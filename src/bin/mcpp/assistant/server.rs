@@ -20,7 +20,20 @@ use mcpp::base::event::nanos;
 use mcpp::base::text::human::time_span;
 
 /// The name of a process that answers one call. It gets the [`Question`] on its standard input.
-pub const ANSWERING_NAME: &str = "mcpp-answer";
+const ANSWERING_NAME: &str = "mcpp-answer";
+
+/// Whether this process answers a call.
+pub fn is_answering() -> bool {
+    std::env::args_os().next().is_some_and(|name| name == ANSWERING_NAME)
+}
+
+/// Returns the question of this process, which ends with the server even if that is killed.
+pub fn take_question() -> serde_json::Result<Question> {
+    // A sandbox may forbid this. The process then ends when it prints.
+    #[cfg(target_os = "linux")]
+    let _ = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL));
+    serde_json::from_reader(io::stdin().lock())
+}
 
 /// Each call may use all cores, and the memory of its command.
 const MAX_CALLS: usize = 8;
@@ -98,8 +111,13 @@ impl Assistant {
             Ok(Ok(output)) => to_result(&output, question.advice()),
             Ok(Err(cause)) => failure(&format!("cannot read the logs: {cause}")),
             Err(_) => failure(&format!(
-                "no answer within {}; ask about a shorter period with `since` and `until`, or let the user raise --time-limit",
-                time_span(nanos(self.time_limit))
+                "no answer within {}; {}, or let the user raise --time-limit",
+                time_span(nanos(self.time_limit)),
+                if matches!(question, Question::Status(_)) {
+                    question.advice()
+                } else {
+                    "ask about a shorter period with `since` and `until`"
+                }
             )),
         }
     }

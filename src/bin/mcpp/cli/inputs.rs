@@ -14,7 +14,7 @@ use super::run_report::{explain_empty_period, report};
 use super::{CommandError, INTERRUPTED, diagnostics, fail, print_notice, progress, signals, usage};
 use mcpp::base::event::envelope::EnvelopeFields;
 use mcpp::base::event::time_resolution::DefaultZone;
-use mcpp::base::event::{HOUR, Nanos};
+use mcpp::base::event::{HOUR, MINUTE, Nanos};
 use mcpp::base::lexer::encoding::TextEncoding;
 use mcpp::base::telemetry::{Progress, error_chain};
 use mcpp::mcp::desktop::{DesktopClient, DesktopLogs, UserFolders};
@@ -345,6 +345,9 @@ impl InputFlags {
     /// Requests the records that match `--where`, to the current end of the inputs. The request has no period;
     /// `period` only spares reading logs and objects outside it.
     pub(super) fn to_request(&self, inputs: Inputs, command: &'static str, period: Period) -> LogRequest {
+        // A private key that has begun before the period is masked only if its first line is read.
+        let lead = if self.redact { MINUTE } else { 0 };
+        let period = Period { since: period.since.map(|since| since.saturating_sub(lead)), ..period };
         let mut request = inputs.into_request(command, period.since, Extent::ToEnd);
         self.engine.host.iter().for_each(|host| request.flags().add("--host", host));
         request.needs_period(period).matching(self.where_.as_deref())

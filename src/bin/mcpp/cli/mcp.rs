@@ -18,14 +18,15 @@ use crate::analyze::baseline::Baseline;
 use crate::analyze::folded_records::RecordFolder;
 use crate::analyze::query::QueryFormat;
 use crate::assistant::question::{Question, SearchQuestion, Selection};
-use crate::assistant::server::{ANSWERING_NAME, serve};
-use crate::assistant::server_name::{ServerName, ServerSearch};
+use crate::assistant::server::{is_answering, serve, take_question};
+use crate::assistant::server_name::{self, ServerSearch};
 use mcpp::base::event::time_resolution::DefaultZone;
 use mcpp::base::event::unix_now;
 use mcpp::base::net::tasks;
 use mcpp::base::telemetry::error_chain;
 use mcpp::base::text::json_yaml::to_json_line;
 use mcpp::base::wording::count;
+use mcpp::pipeline::expr::fields_of;
 use mcpp::read::arguments::Subject;
 use mcpp::read::{Period, ReadOptions};
 
@@ -62,9 +63,8 @@ pub fn run(args: &McpArgs) -> CommandResult {
     }
     input.selection.all |= !input.names_recordings(&named) && !input.names_deployments(&named);
 
-    if std::env::args_os().next().is_some_and(|name| name == ANSWERING_NAME) {
-        let question = serde_json::from_reader(io::stdin().lock()).map_err(fail)?;
-        return answer(question, &input);
+    if is_answering() {
+        return answer(take_question().map_err(fail)?, &input);
     }
 
     input.period(unix_now())?;
@@ -91,8 +91,16 @@ fn narrow(
     let asked = Period::parse(selection.since.as_deref(), selection.until.as_deref(), now, input.utc)
         .map_err(usage)?;
 
-    if let Some(server) = selection.server() {
-        check_server(input, server, allowed)?;
+    let has_files = input.names_recordings(&input.arguments(Subject::Files));
+    let of_server = selection.server.as_ref().map(|name| server_name::to_condition(name, has_files));
+    if let Some((name, condition)) = selection.server.as_ref().zip(of_server.as_ref()) {
+        check_server(input, name, condition, allowed)?;
+        if name.contains('@') {
+            print_notice("the answer has the servers of this name on all hosts");
+        }
+    }
+    if input.where_.is_some() {
+        print_notice("the user has limited all answers to the records that meet a condition");
     }
 
     let mut input = input.clone();
@@ -112,8 +120,6 @@ fn narrow(
         }
     }
 
-    let has_files = input.names_recordings(&input.arguments(Subject::Files));
-    let of_server = selection.server().map(|server| server.to_condition(has_files));
     let all = input.where_.take().into_iter().chain(of_server).chain(conditions);
     input.where_ =
         all.map(|condition| format!("({condition})")).reduce(|first, next| format!("{first} and {next}"));
@@ -121,11 +127,15 @@ fn narrow(
 }
 
 /// Reads until a record of the server appears, because an empty answer about a misspelt one would look healthy.
-fn check_server(input: &InputFlags, server: ServerName, period: Period) -> Result<(), CommandError> {
+fn check_server(input: &InputFlags, name: &str, condition: &str, period: Period) -> Result<(), CommandError> {
     let input = InputFlags { quiet: true, ..input.clone() };
     let inputs = input.resolve_for_report(&input.arguments(Subject::Files), period, Audience::People)?;
-    let search = ServerSearch::new(server);
-    let request = input.to_request(inputs, "servers", period).without_warnings().reduce(search.clone());
+    let search = ServerSearch::new(name, condition).map_err(usage)?;
+    let request = input
+        .to_request(inputs, "servers", period)
+        .reads_fields(fields_of(condition))
+        .without_warnings()
+        .reduce(search.clone());
     request.check()?.run(ReadOptions::default(), search.stop()).map_err(|error| fail(error_chain(&error)))?;
     search.finish().map_err(usage)
 }
@@ -135,21 +145,7 @@ fn answer(question: Question, input: &InputFlags) -> CommandResult {
     print_notice(&format!("It is now {} {zone}.", zone.show(unix_now()).format("%Y-%m-%d %H:%M")));
 
     match question {
-        Question::Status(_) => {
-            let arguments = input.arguments(Subject::Files);
-            if input.names_deployments(&arguments) {
-                if input.names_recordings(&arguments) {
-                    print_notice(
-                        "the recorded logs among the inputs have no present state; ask `report` about them",
-                    );
-                }
-                return status::print_lines(arguments.targets, input);
-            }
-            print_notice(
-                "the inputs are recorded logs, so the present state is unknown; this is their report",
-            );
-            report(input.clone(), None, REPORT_ROWS)
-        }
+        Question::Status(_) => present_state(input),
         Question::Report(asked) => {
             let baseline = asked.compare.map(|text| baseline(text, input)).transpose()?;
             report(narrow(input, &asked.selection, Vec::new())?, baseline, asked.top.unwrap_or(REPORT_ROWS))
@@ -157,10 +153,18 @@ fn answer(question: Question, input: &InputFlags) -> CommandResult {
         Question::SearchLogs(asked) => search(&asked, input),
         Question::Query(asked) => {
             let input = narrow(input, &asked.selection, Vec::new())?;
+            if asked.query.contains("tool.") {
+                print_notice(
+                    "A server may not log its tool calls, and then counts none; `report` says which do.",
+                );
+            }
             let args = QueryArgs { query: asked.query, format: QueryFormat::Json, input };
             let (code, outcome) = query::run_for(&args, Audience::People)?;
             // A notice has named the nearest field.
             Ok(if outcome.unknown_fields().is_empty() { code } else { USAGE })
+        }
+        Question::Sessions(asked) if asked.id.is_some() && asked.failed == Some(true) => {
+            Err(usage("--failed selects from the list, and --id shows all calls of a session; omit one"))
         }
         Question::Sessions(asked) => sessions::run(&SessionsArgs {
             input: narrow(input, &asked.selection, Vec::new())?,
@@ -168,10 +172,27 @@ fn answer(question: Question, input: &InputFlags) -> CommandResult {
             user: asked.user,
             id: asked.id,
             format: SessionsFormat::Text,
-            top: SESSION_ROWS,
+            top: asked.top.unwrap_or(SESSION_ROWS).clamp(1, 10_000),
             color: ColorFlag::Never,
         }),
     }
+}
+
+fn present_state(input: &InputFlags) -> CommandResult {
+    let arguments = input.arguments(Subject::Files);
+    // A state quotes the latest lines, whatever a flag selects.
+    let is_limited = input.where_.is_some() || input.since.is_some() || input.until.is_some();
+    if !input.names_deployments(&arguments) || is_limited {
+        print_notice(
+            "the inputs are recorded logs or a part of logs, so the present state is unknown; this is their report",
+        );
+        return report(narrow(input, &Selection::default(), Vec::new())?, None, REPORT_ROWS);
+    }
+
+    if input.names_recordings(&arguments) {
+        print_notice("the recorded logs among the inputs have no present state; ask `report` about them");
+    }
+    status::print_lines(arguments.targets, input)
 }
 
 /// Reads `compare`, which must be a period of the same inputs.
@@ -181,7 +202,8 @@ fn baseline(text: String, input: &InputFlags) -> Result<(String, Baseline), Comm
             "--compare would read outside the period that the user has allowed; ask for two reports instead",
         ));
     }
-    let baseline = Baseline::parse_period(&text, unix_now(), input.utc).ok().flatten();
+    let baseline = Baseline::parse_period(&text, unix_now(), input.utc)
+        .map_err(|cause| usage(format!("--compare: {cause}")))?;
     let baseline = baseline.ok_or_else(|| {
         usage("--compare: write yesterday, a duration such as 7d, or two times as FROM..TO")
     })?;

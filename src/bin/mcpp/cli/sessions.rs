@@ -43,11 +43,11 @@ pub struct SessionsArgs {
     /// List only the sessions with a failed call.
     #[arg(long)]
     pub failed: bool,
-    /// List only this user's sessions.
+    /// List only this user's sessions; with --id, show only their calls.
     #[arg(long, value_name = "NAME")]
     pub user: Option<String>,
     /// Show the calls of one session: the start of its id, or the protocol's session id.
-    #[arg(long, value_name = "ID", conflicts_with_all = ["failed", "user"], value_parser = NonEmptyStringValueParser::new())]
+    #[arg(long, value_name = "ID", conflicts_with = "failed", value_parser = NonEmptyStringValueParser::new())]
     pub id: Option<String>,
     /// Output format.
     #[arg(long, value_enum, default_value = "text")]
@@ -101,7 +101,9 @@ pub fn run(args: &SessionsArgs) -> CommandResult {
         |period| input.to_request(inputs.clone(), "sessions", period).reads_all_parts().within(period);
 
     let reader = InputReader::new()?;
-    let collector = SessionCollector::new(args.id.as_deref().map(SessionSelector::new));
+    let collector = SessionCollector::new(
+        args.id.as_deref().map(|id| SessionSelector::new(id, args.user.clone(), period.since)),
+    );
     let (outcome, mut account) =
         reader.read(&input, input.check(request(period).reduce(collector.clone()))?)?;
 
@@ -121,6 +123,11 @@ pub fn run(args: &SessionsArgs) -> CommandResult {
                 .check(request(Period { since, ..period }).without_warnings().reduce(evidence.clone()))?;
             account.merge(&reader.read(&input, read)?.1);
             detail = evidence.take();
+            if input.where_.is_some() && detail.calls.iter().all(|call| call.lines.is_empty()) {
+                print_notice(
+                    "the selection applies to the server's lines too, and has left none under a failed call",
+                );
+            }
         }
         if is_text {
             print_painted(&text::detail(&detail, zone, style))
@@ -165,7 +172,7 @@ fn print_list(
                 written = print_data(&std::mem::take(&mut pending));
             }
         });
-        explain(args, counts.map_err(fail)?);
+        explain(&filter, counts.map_err(fail)?);
         return Ok(written.max(print_data(&pending)));
     }
 
@@ -174,31 +181,24 @@ fn print_list(
     if counts.selected > rows.len() as u64 {
         let all = grouped(counts.selected);
         print_notice(&format!(
-            "these are the latest {} of {all} sessions; narrow the period, or use --top N or --format json",
+            "these are the latest {} of {all} sessions; narrow the period, or raise --top",
             rows.len()
         ));
     }
-    explain(args, counts);
+    explain(&filter, counts);
     Ok(written)
 }
 
 /// Says what the list cannot show.
-fn explain(args: &SessionsArgs, counts: SessionCounts) {
-    if counts.untimed_calls > 0 {
-        print_notice(&format!("no session has the {} without a time", count(counts.untimed_calls, "call")));
-    }
-    if args.failed && counts.without_outcomes > 0 {
-        let sessions = count(counts.without_outcomes, "session");
-        print_notice(&format!(
-            "the logs do not show the failures of {sessions}; `mcpp doctor` says how to log them"
-        ));
+fn explain(filter: &SessionFilter, counts: SessionCounts) {
+    counts.to_notes(filter).iter().for_each(|note| print_notice(note));
+    if counts.all == 0 {
+        return;
     }
 
-    if counts.all == 0 {
-        print_notice("the logs show no tool call; `mcpp doctor` says how to log them");
-    } else if args.user.is_some() && counts.with_user == 0 {
+    if filter.user.is_some() && counts.with_user == 0 {
         print_notice("no session has a user; `mcpp proxy --user-header` logs it");
     } else if counts.selected == 0 {
-        print_notice(&format!("the flags select none of {}", count(counts.all, "session")));
+        print_notice(&format!("none of {} is selected", count(counts.all, "session")));
     }
 }

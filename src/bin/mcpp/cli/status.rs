@@ -246,7 +246,11 @@ async fn show(args: &StatusArgs, key_hint: &str) -> CommandResult {
         let polls =
             engines.iter().zip(&mut calls).map(|(engine, calls)| collect(args, engine, calls, &choice));
         let view = StatusView::new(args, &engines, try_join_all(polls).await?, &calls);
-        return Ok(print_result(&view.render(false), &engines));
+        let text = view.render(false);
+        if args.as_lines && text.is_empty() {
+            return Err(fail("no server was seen, so nothing is known about its health"));
+        }
+        return Ok(print_result(&text, &engines));
     }
     let mut watches: Vec<_> =
         engines.iter().map(|engine| (start_watch(args, engine, &shown, &choice), None)).collect();

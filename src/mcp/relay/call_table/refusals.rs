@@ -94,7 +94,7 @@ impl<R: Reporter> CallTable<R> {
         if let Some(earlier) =
             earlier.filter(|call| call.refusal.as_ref().is_some_and(|one| one.status == status))
         {
-            self.end_repeated(*earlier, status);
+            self.end_repeated(*earlier, status, now);
         }
 
         let answer = answer.cloned().map(Box::new);
@@ -107,7 +107,7 @@ impl<R: Reporter> CallTable<R> {
     }
 
     /// Reports a call whose repetition was refused too. A tool call counts only once, with its last attempt.
-    fn end_repeated(&mut self, call: Call, status: Option<StatusCode>) {
+    fn end_repeated(&mut self, call: Call, status: Option<StatusCode>, now: Instant) {
         if call.is_tool_call() {
             let text = call.refusal.as_ref().map_or(&[][..], |refusal| &refusal.text);
             return self.report_uncounted(&call, status, text);
@@ -115,7 +115,7 @@ impl<R: Reporter> CallTable<R> {
 
         let serial = call.serial;
         self.insert(call);
-        self.end_refused(serial);
+        self.end_refused(serial, now);
     }
 
     fn report_uncounted(&mut self, call: &Call, status: Option<StatusCode>, text: &[u8]) {
@@ -150,7 +150,7 @@ impl<R: Reporter> CallTable<R> {
     }
 
     /// Ends a refused call that was not repeated.
-    pub(super) fn end_refused(&mut self, serial: u64) {
+    pub(super) fn end_refused(&mut self, serial: u64, now: Instant) {
         let Some(call) = self.calls.get_mut(&serial) else { return };
         let Some(Refusal { status, answer, text, time, .. }) = call.refusal.take() else { return };
         let has_lost_session = matches!(call.scope, Scope::Session(_))
@@ -168,7 +168,8 @@ impl<R: Reporter> CallTable<R> {
         }
         let is_locked_out = keeps_out(call, status) && (call.is_work() || call.is_handshake());
         let answered = answer.as_deref().map_or(CallEnd { text: &text, ..CallEnd::default() }, outcome);
-        let end = CallEnd { error: Some(ErrorClass::Protocol), status, is_locked_out, ..answered };
+        let delay = Some(now.saturating_duration_since(time));
+        let end = CallEnd { error: Some(ErrorClass::Protocol), status, is_locked_out, delay, ..answered };
         self.end(serial, end, Some(time));
     }
 }

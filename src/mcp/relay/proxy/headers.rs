@@ -97,7 +97,7 @@ pub(super) fn user(peer: IpAddr, headers: &HeaderMap, options: &ProxyOptions) ->
     if !options.trusted_proxies.iter().any(|network| network.contains(&peer.to_canonical())) {
         return None;
     }
-    crate::mcp::relay::call_table::label(headers.get_all(name).iter().next_back()?.as_bytes())
+    crate::mcp::relay::call_table::user_name(headers.get_all(name).iter().next_back()?.as_bytes())
 }
 
 /// Turns a client's request into the one for the upstream.

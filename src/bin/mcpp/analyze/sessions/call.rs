@@ -10,7 +10,8 @@ use super::selector::{SessionSelector, inferred_id};
 use crate::analyze::log_name::log_name;
 use mcpp::base::event::pod::scoped_name;
 use mcpp::base::event::tool_calls::{
-    ARGUMENTS_HASH, INFERRED_SESSION, RESULT_HASH, SESSION_FIELDS, STATELESS_REVISION, session_hash,
+    ARGUMENTS_HASH, DELAY, ERROR_MARK, INFERRED_SESSION, RESULT_HASH, SESSION_FIELDS, STATELESS_REVISION,
+    TIMED_OUT, session_hash,
 };
 use mcpp::base::event::{
     Batch, Cell, Event, Field, MILLISECOND, NO_TIME, Nanos, Origin, SECOND, Value, compose,
@@ -49,7 +50,7 @@ pub enum Outcome {
 /// The logged texts of a call: masked, and on one line.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct CallTexts {
-    /// Why it has failed.
+    /// Why it has failed, or may have.
     pub reason: Option<String>,
     pub arguments: Option<String>,
     pub result: Option<String>,
@@ -68,6 +69,8 @@ pub(in crate::analyze) enum Reading<'a> {
 pub(super) struct SessionCall {
     /// The hash of its session; without one, of its caller.
     pub group: u64,
+    /// Whether it is a copy whose group has the failures of its user in all sessions.
+    pub is_across_sessions: bool,
     pub session: Option<String>,
     pub is_inferred: bool,
     pub server: String,
@@ -133,6 +136,10 @@ impl Fields<'_> {
         self.text(&[key])?.parse().ok().filter(|number| *number >= 0.0)
     }
 
+    fn time(&self, key: &str) -> Option<Nanos> {
+        self.number(key).map(|ms| (ms * MILLISECOND as f64) as Nanos)
+    }
+
     fn hash(&self, key: &str) -> Option<u64> {
         self.bytes(key).map(|bytes| xxh3_64(&bytes))
     }
@@ -158,7 +165,13 @@ impl Fields<'_> {
             text.truncate(text.floor_char_boundary(MAX_TEXT));
             text
         };
-        let reason = has_failed.then(|| CallLine::from_event(&self.0).reason);
+        let reason = if self.value(TIMED_OUT) != Value::Missing {
+            Some("the client's time limit has passed".to_owned())
+        } else if has_failed {
+            Some(CallLine::from_event(&self.0).reason)
+        } else {
+            (self.value(ERROR_MARK) != Value::Missing).then(|| "its result reads like an error".to_owned())
+        };
         CallTexts {
             reason: reason.filter(|reason| !reason.is_empty()).map(masked),
             arguments: self.bytes(ARGUMENTS).map(|json| masked(blank_controls(&clean(&json, true)))),
@@ -182,8 +195,12 @@ impl SessionCall {
         let (client, user) = (fields.text(&CLIENT_FIELDS), fields.text(&USER_FIELDS));
         let address = fields.text(&["client.address"]);
 
+        let end = end_of(fields.0, end);
+
         let identity = match &session {
-            Some(id) => format!("{deployment}\0{id}"),
+            Some(id) if matches!(reading, Reading::Texts(_)) => format!("{deployment}\0{id}"),
+            // A gateway may share one session among its users.
+            Some(id) => format!("{deployment}\0{id}\0{user:?}"),
             None => {
                 // An older relay has logged no session over stdio, where its process is one.
                 let call = fields.text(&["mcpp.call"]).filter(|_| address.is_none());
@@ -194,7 +211,9 @@ impl SessionCall {
         let group = xxh3_64(identity.as_bytes());
         let texts = match reading {
             Reading::Figures => None,
-            Reading::Texts(selector) if selector.may_mean(session.as_deref(), group) => {
+            Reading::Texts(selector)
+                if selector.may_mean(session.as_deref(), group) && selector.means_user(user.as_deref()) =>
+            {
                 Some(fields.texts(event.error.is_some()))
             }
             Reading::Texts(_) => return None,
@@ -211,6 +230,7 @@ impl SessionCall {
         let tool = label_text(Value::Text(event.tool(batch, &mut Vec::new())));
         Some(SessionCall {
             group,
+            is_across_sessions: false,
             is_inferred: session.is_none() || fields.value(INFERRED_SESSION) != Value::Missing,
             session,
             server: origin.template.clone().unwrap_or_else(|| deployment.clone()),
@@ -237,7 +257,7 @@ impl SessionCall {
     }
 
     /// Bytes that sort by group and time. The end of a call sorts after its start.
-    fn encode(&self) -> Vec<u8> {
+    pub(super) fn encode(&self) -> Vec<u8> {
         let mut row = Vec::with_capacity(512);
         row.extend(self.group.to_be_bytes());
         row.extend(sort_key(if self.is_call { self.start } else { self.end }));
@@ -249,6 +269,11 @@ impl SessionCall {
     pub(super) fn decode(row: &[u8]) -> serde_json::Result<SessionCall> {
         serde_json::from_slice(&row[2 * size_of::<u64>() + 1..])
     }
+}
+
+/// When the call of a record with this time has ended.
+pub(super) fn end_of(event: Event<'_>, time: Nanos) -> Nanos {
+    time.saturating_sub(Fields(event).time(DELAY).unwrap_or(0))
 }
 
 /// An id that finds the session of a record, if it is about a call.
@@ -269,7 +294,7 @@ pub fn session_of(event: Event<'_>) -> Option<String> {
 pub struct CallRecords {
     pub(super) rows: Vec<Vec<u8>>,
     /// The calls that a relay reports as running, by the hash of `mcpp.call`.
-    pub(super) running: Vec<(u64, Vec<u8>)>,
+    pub(super) running: Vec<(u64, SessionCall)>,
     /// The calls that it may have reported so, and that have ended or were withdrawn.
     pub(super) closed: Vec<u64>,
     /// The deployments that have a relay.
@@ -283,27 +308,44 @@ pub(super) fn deployment_key(deployment: &str) -> u64 {
 }
 
 impl CallRecords {
-    pub(super) fn add(&mut self, batch: &Batch, event: &ToolEvent, reading: Reading<'_>) {
+    fn read(&mut self, batch: &Batch, event: &ToolEvent, reading: Reading<'_>) -> Option<SessionCall> {
         let fields = Fields(Event { batch, index: event.index });
         let Some(end) =
             event_time(fields.0.row()).or(Some(batch.previous_time).filter(|time| *time != NO_TIME))
         else {
             self.untimed += u64::from(event.is_call);
-            return;
+            return None;
         };
+        self.close(batch, event);
+        SessionCall::read(&fields, event, end, reading)
+    }
+
+    /// Notes the end of a call that a relay may have reported as running.
+    pub(super) fn close(&mut self, batch: &Batch, event: &ToolEvent) {
         if event.duration.is_none_or(|duration| duration >= SHORTEST_ANNOUNCED) {
-            self.closed.extend(fields.hash("mcpp.call"));
+            self.closed.extend(Fields(Event { batch, index: event.index }).hash("mcpp.call"));
         }
-        self.rows.extend(SessionCall::read(&fields, event, end, reading).map(|call| call.encode()));
+    }
+
+    pub(super) fn add(&mut self, batch: &Batch, event: &ToolEvent, reading: Reading<'_>) {
+        let call = self.read(batch, event, reading);
+        self.rows.extend(call.map(|call| call.encode()));
     }
 
     /// Adds a call if it can be part of a loop.
     pub(in crate::analyze) fn add_if_comparable(&mut self, batch: &Batch, event: &ToolEvent) {
         let fields = Fields(Event { batch, index: event.index });
-        if event.is_call
-            && fields.value(if fields.is_relayed() { ARGUMENTS_HASH } else { ARGUMENTS }) != Value::Missing
-        {
-            self.add(batch, event, Reading::Figures);
+        let arguments = if fields.is_relayed() { ARGUMENTS_HASH } else { ARGUMENTS };
+        if !event.is_call || fields.value(arguments) == Value::Missing {
+            return;
+        }
+
+        let Some(call) = self.read(batch, event, Reading::Figures) else { return };
+        self.rows.push(call.encode());
+        // A gateway may open a session for each call.
+        if call.outcome == Outcome::Failed && call.user.is_some() && !call.is_inferred {
+            let group = xxh3_64(format!("{}\0\0{:?}", call.deployment, call.user).as_bytes());
+            self.rows.push(SessionCall { group, is_across_sessions: true, ..call }.encode());
         }
     }
 
@@ -320,8 +362,7 @@ impl CallRecords {
             match batch.text.stored(row.message) {
                 b"tool call withdrawn" | b"tool call refused" => self.closed.extend(fields.hash("mcpp.call")),
                 b"tool call running" => {
-                    let duration =
-                        fields.number("mcpp.elapsed_ms").map(|ms| (ms * MILLISECOND as f64) as Nanos);
+                    let duration = fields.time("mcpp.elapsed_ms");
                     let event = ToolEvent {
                         index: line.index,
                         name: Cell::Missing,
@@ -332,7 +373,7 @@ impl CallRecords {
                     let call = SessionCall::read(&fields, &event, line.time, reading);
                     let call =
                         call.map(|call| SessionCall { outcome: Outcome::Open, duration: None, ..call });
-                    self.running.extend(fields.hash("mcpp.call").zip(call.map(|call| call.encode())));
+                    self.running.extend(fields.hash("mcpp.call").zip(call));
                 }
                 _ => {}
             }

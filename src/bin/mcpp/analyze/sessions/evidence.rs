@@ -7,11 +7,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 use serde::Serialize;
 
 use super::SessionDetail;
-use super::call::{Outcome, deployment_of};
+use super::call::{CallRecords, Outcome, Reading, deployment_of, end_of};
+use super::sorted_calls::OpenCalls;
 use crate::analyze::log_name::log_name;
 use crate::analyze::report::Timestamp;
 use mcpp::base::event::reducer::Reducer;
-use mcpp::base::event::{Batch, Event, Field, Level, MILLISECOND, NO_TIME, Nanos, Row, RowFlags, SECOND};
+use mcpp::base::event::{
+    Batch, Event, Field, Level, MILLISECOND, MINUTE, NO_TIME, Nanos, Row, RowFlags, SECOND,
+};
 use mcpp::base::masking::mask_log_text;
 use mcpp::base::sorting::SharedSort as _;
 use mcpp::base::text::human::failure_reason;
@@ -25,6 +28,9 @@ const MAX_LINES: usize = 12;
 
 /// A line passes through pipes before the container engine gives it its time.
 const ENGINE_DELAY: Nanos = 2 * MILLISECOND;
+
+/// A call without an end may run this long after its latest report.
+const REPORT_INTERVAL: Nanos = 10 * MINUTE;
 
 /// A line of the server.
 #[derive(Clone, Debug, Serialize)]
@@ -54,6 +60,7 @@ struct Window {
 pub struct Findings {
     lines: Vec<(usize, ServerLine)>,
     overlaps: Vec<usize>,
+    long_calls: CallRecords,
 }
 
 /// The reducer that completes a session. Clones share it.
@@ -63,7 +70,7 @@ pub struct EvidenceCollector {
     log: Option<String>,
     /// By their start.
     windows: Arc<[Window]>,
-    detail: Arc<Mutex<Option<SessionDetail>>>,
+    detail: Arc<Mutex<Option<(SessionDetail, OpenCalls)>>>,
 }
 
 impl EvidenceCollector {
@@ -87,14 +94,19 @@ impl EvidenceCollector {
             deployment: detail.session.deployment.clone(),
             log: detail.log.clone(),
             windows: windows.into(),
-            detail: Arc::new(Mutex::new(Some(detail))),
+            detail: Arc::new(Mutex::new(Some((detail, OpenCalls::default())))),
         }
     }
 
     /// Returns the session, after the read.
     pub fn take(&self) -> SessionDetail {
         let detail = self.detail.lock().unwrap_or_else(PoisonError::into_inner).take();
-        let mut detail = detail.expect("a session is taken once");
+        let (mut detail, mut open) = detail.expect("a session is taken once");
+        for call in open.take().filter(|call| call.deployment == self.deployment) {
+            for window in self.windows_in(call.start..=call.end.saturating_add(REPORT_INTERVAL)) {
+                detail.calls[window.call].overlapping_calls += 1;
+            }
+        }
         detail.calls.iter_mut().for_each(|call| call.lines.shared_sort_by_key(|line| line.time));
         detail
     }
@@ -111,12 +123,21 @@ impl EvidenceCollector {
     }
 }
 
+/// The times that a timestamp may stand for, if it has only whole seconds or milliseconds.
+fn times_behind(time: Nanos) -> RangeInclusive<Nanos> {
+    let resolution = [SECOND, MILLISECOND].into_iter().find(|unit| time % unit == 0).unwrap_or(1);
+    time..=time.saturating_add(resolution - 1)
+}
+
 /// When a line may have been written. `after` and `before` are the times of the relay's lines around it.
 ///
 /// A server's own clock may be coarse, in another zone, or absent, so its place among those lines also counts.
 fn possible_times(row: &Row, after: Option<Nanos>, before: Option<Nanos>) -> Option<RangeInclusive<Nanos>> {
     if row.engine_time != NO_TIME {
-        return Some(row.engine_time - ENGINE_DELAY..=row.engine_time);
+        // A server may hold its lines back in a buffer.
+        let own = event_time(row).map(times_behind).filter(|own| *own.end() < row.engine_time - ENGINE_DELAY);
+        // A relay's line, from whose time a call's start follows, may be late too.
+        return own.or(Some(row.engine_time - ENGINE_DELAY..=row.engine_time + ENGINE_DELAY));
     }
 
     let place = after.map_or(Nanos::MIN, |time| time + 1)..=before.map_or(Nanos::MAX, |time| time - 1);
@@ -125,8 +146,7 @@ fn possible_times(row: &Row, after: Option<Nanos>, before: Option<Nanos>) -> Opt
         return if is_bounded { Some(place) } else { after.map(|time| time + 1..=time + SECOND) };
     }
 
-    let resolution = [SECOND, MILLISECOND].into_iter().find(|unit| row.timestamp % unit == 0).unwrap_or(1);
-    let own = row.timestamp..=row.timestamp.saturating_add(resolution - 1);
+    let own = times_behind(row.timestamp);
     let both = *own.start().max(place.start())..=*own.end().min(place.end());
     let distance = place.start().saturating_sub(*own.end()).max(own.start().saturating_sub(*place.end()));
     if !both.is_empty() {
@@ -156,7 +176,9 @@ impl Reducer for EvidenceCollector {
         for_each_tool_event(batch, |event| {
             let row = &batch.rows[event.index];
             is_call[event.index] = true;
-            let Some((end, duration)) = event_time(row).zip(event.duration) else { return };
+            found.long_calls.close(batch, &event);
+            let Some((time, duration)) = event_time(row).zip(event.duration) else { return };
+            let end = end_of(Event { batch, index: event.index }, time);
             if is_own[usize::from(row.origin)] {
                 let others = self
                     .windows_in(end.saturating_sub(duration) + 1..=end - 1)
@@ -164,6 +186,8 @@ impl Reducer for EvidenceCollector {
                 found.overlaps.extend(others.map(|window| window.call));
             }
         });
+
+        found.long_calls.add_open_calls(batch, Reading::Figures);
 
         let is_relayed = |index: &usize| is_relay_logger(batch.assigned_value(*index, Field::LOGGER));
         let relayed = Vec::from_iter((0..batch.rows.len()).filter(is_relayed));
@@ -195,7 +219,9 @@ impl Reducer for EvidenceCollector {
 
     fn merge(&self, _lane_total: &mut Findings, found: &mut Findings) {
         let mut detail = self.detail.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(SessionDetail { calls, .. }) = &mut *detail else { return };
+        let Some((SessionDetail { calls, .. }, open)) = &mut *detail else { return };
+        let CallRecords { running, closed, .. } = std::mem::take(&mut found.long_calls);
+        open.add(running, closed);
         found.overlaps.drain(..).for_each(|call| calls[call].overlapping_calls += 1);
         for (call, line) in found.lines.drain(..) {
             let call = &mut calls[call];

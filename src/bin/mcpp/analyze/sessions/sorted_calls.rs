@@ -15,6 +15,36 @@ const MAX_LONG_CALLS: usize = 1 << 20;
 /// The most calls that are kept while their end is not known.
 const MAX_RUNNING: usize = 1 << 15;
 
+/// The calls that a relay reports as running, and whose end was not read. Lines may come in any order.
+#[derive(Default)]
+pub(super) struct OpenCalls {
+    running: FxHashMap<u64, SessionCall>,
+    closed: FxHashSet<u64>,
+}
+
+impl OpenCalls {
+    pub(super) fn add(&mut self, running: Vec<(u64, SessionCall)>, closed: Vec<u64>) {
+        for id in closed {
+            self.running.remove(&id);
+            if self.closed.len() < MAX_LONG_CALLS {
+                self.closed.insert(id);
+            }
+        }
+        for (id, call) in running {
+            let is_latest =
+                self.running.get(&id).map_or(self.running.len() < MAX_RUNNING, |known| known.end < call.end);
+            if is_latest && self.closed.len() < MAX_LONG_CALLS && !self.closed.contains(&id) {
+                self.running.insert(id, call);
+            }
+        }
+    }
+
+    /// Each ends with its latest report.
+    pub(super) fn take(&mut self) -> impl Iterator<Item = SessionCall> + use<> {
+        std::mem::take(&mut self.running).into_values()
+    }
+}
+
 /// A step through the sessions.
 pub(super) enum Step<'a> {
     /// The next call of the current session.
@@ -26,8 +56,7 @@ pub(super) enum Step<'a> {
 /// The calls that were read so far.
 pub struct SortedCalls {
     rows: ExternalSort,
-    running: FxHashMap<u64, Vec<u8>>,
-    closed: FxHashSet<u64>,
+    open: OpenCalls,
     relayed: FxHashSet<u64>,
     pub(super) untimed: u64,
     failure: Option<io::Error>,
@@ -37,8 +66,7 @@ impl Default for SortedCalls {
     fn default() -> SortedCalls {
         SortedCalls {
             rows: ExternalSort::new(SortLimits::default(), None),
-            running: FxHashMap::default(),
-            closed: FxHashSet::default(),
+            open: OpenCalls::default(),
             relayed: FxHashSet::default(),
             untimed: 0,
             failure: None,
@@ -53,21 +81,7 @@ impl SortedCalls {
         self.untimed += untimed;
         self.relayed.extend(relayed);
         rows.iter().for_each(|row| self.push(row));
-
-        for call in closed {
-            self.running.remove(&call);
-            if self.closed.len() < MAX_LONG_CALLS {
-                self.closed.insert(call);
-            }
-        }
-        for (call, row) in running {
-            if self.closed.len() < MAX_LONG_CALLS
-                && self.running.len() < MAX_RUNNING
-                && !self.closed.contains(&call)
-            {
-                self.running.insert(call, row);
-            }
-        }
+        self.open.add(running, closed);
     }
 
     fn push(&mut self, row: &[u8]) {
@@ -81,7 +95,7 @@ impl SortedCalls {
     }
 
     pub(super) fn walk(mut self, mut visit: impl FnMut(Step<'_>) -> io::Result<()>) -> io::Result<()> {
-        std::mem::take(&mut self.running).values().for_each(|row| self.push(row));
+        self.open.take().for_each(|call| self.push(&call.encode()));
         if let Some(cause) = self.failure {
             return Err(cause);
         }

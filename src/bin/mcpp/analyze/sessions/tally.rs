@@ -1,13 +1,13 @@
 //! Counts one session's calls, repeats and loops.
 //!
 //! A *repeat* has the tool and the arguments of an earlier call. It is *wasted* if it follows that call soon, and fails again or
-//! gets the same result. Two wasted repeats of a call make a *loop*, unless its result ever changes: that is polling.
+//! gets the same result. Two wasted repeats of a call make a *loop*, unless its result changes meanwhile: that is polling.
 
 use std::collections::BTreeMap;
 use std::collections::hash_map::Entry;
 use std::hash::BuildHasher as _;
 
-use rustc_hash::{FxBuildHasher, FxHashMap};
+use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
 
 use super::SessionRow;
 use super::call::{Outcome, SessionCall};
@@ -25,21 +25,26 @@ const MAX_DIFFERENT_CALLS: usize = 400_000;
 /// The digits of an id that tell the sessions in a list apart.
 const SHOWN_DIGITS: usize = 8;
 
-/// Wasted repeats, with the size of their requests and responses.
+/// Wasted repeats, with the size of their requests and responses if the log has it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Waste {
     pub calls: u64,
-    pub bytes: u64,
+    pub bytes: Option<u64>,
+}
+
+/// The sum of the figures that are known.
+pub(super) fn known_sum(one: Option<u64>, other: Option<u64>) -> Option<u64> {
+    one.into_iter().chain(other).reduce(u64::saturating_add)
 }
 
 impl Waste {
     fn add(&mut self, other: Waste) {
         self.calls += other.calls;
-        self.bytes = self.bytes.saturating_add(other.bytes);
+        self.bytes = known_sum(self.bytes, other.bytes);
     }
 }
 
-/// The calls with one tool and the same arguments.
+/// The calls with one tool and the same arguments, since their latest pause.
 struct EqualCalls {
     last_end: Nanos,
     has_just_failed: bool,
@@ -52,8 +57,17 @@ struct EqualCalls {
 #[derive(Default)]
 struct WastedCalls {
     tool: String,
+    /// That of the first.
+    session: Option<String>,
     failures: Waste,
     successes: Waste,
+}
+
+/// The loops at one tool.
+#[derive(Clone, Default)]
+pub(super) struct Loop {
+    pub waste: Waste,
+    pub session: Option<String>,
 }
 
 impl EqualCalls {
@@ -67,19 +81,32 @@ impl EqualCalls {
         let next = EqualCalls::new(call);
         let fails_again = self.has_just_failed && next.has_just_failed;
         let has_same_result = next.result.is_some() && next.result == self.result;
-        if (fails_again || has_same_result) && call.start.saturating_sub(self.last_end) <= MAX_LOOP_PAUSE {
-            let tool = || call.tool.clone().unwrap_or_default();
-            let wasted = self
-                .wasted
-                .get_or_insert_with(|| Box::new(WastedCalls { tool: tool(), ..WastedCalls::default() }));
-            let bytes = call.request_bytes.unwrap_or(0).saturating_add(call.response_bytes.unwrap_or(0));
+        if fails_again || has_same_result {
+            let wasted = self.wasted.get_or_insert_with(|| {
+                let (tool, session) = (call.tool.clone().unwrap_or_default(), call.session.clone());
+                Box::new(WastedCalls { tool, session, ..WastedCalls::default() })
+            });
             let kind = if fails_again { &mut wasted.failures } else { &mut wasted.successes };
-            kind.add(Waste { calls: 1, bytes });
+            kind.add(Waste { calls: 1, bytes: known_sum(call.request_bytes, call.response_bytes) });
         }
 
         self.has_changed |= self.result.is_some() && next.result.is_some() && !has_same_result;
         (self.last_end, self.has_just_failed) = (next.last_end, next.has_just_failed);
         self.result = next.result.or(self.result);
+    }
+
+    /// Adds their waste to that of their tool, if they are a loop.
+    fn add_to(&self, loops: &mut BTreeMap<String, Loop>) {
+        let Some(wasted) = &self.wasted else { return };
+        let mut waste = wasted.failures;
+        if !self.has_changed {
+            waste.add(wasted.successes);
+        }
+        if waste.calls >= MIN_WASTED {
+            let own = loops.entry(wasted.tool.clone()).or_default();
+            own.waste.add(waste);
+            own.session = own.session.clone().into_iter().chain(wasted.session.clone()).min();
+        }
     }
 }
 
@@ -94,6 +121,11 @@ pub(super) struct Tally {
     response_bytes: Option<u64>,
     equal: FxHashMap<u64, EqualCalls>,
     is_full: bool,
+    /// Those that a pause has ended.
+    ended_loops: BTreeMap<String, Loop>,
+    /// Across sessions: each one's calls. A repeat within one counts there.
+    seen: FxHashSet<u64>,
+    has_several_users: bool,
 }
 
 impl Tally {
@@ -109,6 +141,9 @@ impl Tally {
             response_bytes: None,
             equal,
             is_full: false,
+            ended_loops: BTreeMap::new(),
+            seen: FxHashSet::default(),
+            has_several_users: false,
         }
     }
 
@@ -120,18 +155,33 @@ impl Tally {
                 own.clone_from(other);
             }
         }
+        self.has_several_users |= call.user.is_some() && call.user != first.user;
         self.end = self.end.max(call.end);
         self.calls += u64::from(call.is_call);
         if call.outcome != Outcome::Unknown {
             *self.failed.get_or_insert(0) += u64::from(call.outcome == Outcome::Failed);
         }
-        if let Some(bytes) = call.response_bytes {
-            self.response_bytes = Some(self.response_bytes.unwrap_or(0).saturating_add(bytes));
-        }
+        self.response_bytes = known_sum(self.response_bytes, call.response_bytes);
 
         let arguments = call.arguments_hash.filter(|_| call.is_call)?;
+        let key = FxBuildHasher.hash_one((&call.tool, &call.user)) ^ arguments;
+        if call.is_across_sessions {
+            if self.seen.len() == MAX_DIFFERENT_CALLS {
+                self.seen.clear();
+            }
+            if !self.seen.insert(FxBuildHasher.hash_one((&call.session, key))) {
+                return Some(true);
+            }
+        }
+
         let has_room = self.equal.len() < MAX_DIFFERENT_CALLS;
-        let is_repeat = match self.equal.entry(FxBuildHasher.hash_one(&call.tool) ^ arguments) {
+        let is_repeat = match self.equal.entry(key) {
+            Entry::Occupied(mut known)
+                if call.start.saturating_sub(known.get().last_end) > MAX_LOOP_PAUSE =>
+            {
+                known.insert(EqualCalls::new(call)).add_to(&mut self.ended_loops);
+                true
+            }
             Entry::Occupied(mut known) => {
                 known.get_mut().add_repeat(call);
                 true
@@ -153,20 +203,11 @@ impl Tally {
         self.first.session.clone().unwrap_or_else(|| inferred_id(self.first.group, self.first.start))
     }
 
-    /// The waste of its loops, by tool.
-    pub fn loops(&self) -> BTreeMap<String, Waste> {
-        let mut tools = BTreeMap::<String, Waste>::new();
-        for equal in self.equal.values() {
-            let Some(wasted) = &equal.wasted else { continue };
-            let mut waste = wasted.failures;
-            if !equal.has_changed {
-                waste.add(wasted.successes);
-            }
-            if waste.calls >= MIN_WASTED {
-                tools.entry(wasted.tool.clone()).or_default().add(waste);
-            }
-        }
-        tools
+    /// Its loops, by tool.
+    pub fn loops(&self) -> BTreeMap<String, Loop> {
+        let mut loops = self.ended_loops.clone();
+        self.equal.values().for_each(|equal| equal.add_to(&mut loops));
+        loops
     }
 
     pub fn to_row(&self) -> SessionRow {
@@ -178,7 +219,7 @@ impl Tally {
             short_name: first.short_name.clone(),
             server: first.server.clone(),
             client: first.client.clone(),
-            user: first.user.clone(),
+            user: first.user.clone().filter(|_| !self.has_several_users),
             address: first.address.clone(),
             inferred: first.is_inferred,
             start: Timestamp(first.start),

@@ -16,6 +16,8 @@ const INFERRED: &str = "inferred: the calls of one client, user and address, unt
 /// The most and the least columns of a name.
 const WIDEST_NAME: usize = 32;
 const NARROWEST_NAME: usize = 6;
+/// A column is omitted before names get narrower than this.
+const READABLE_NAME: usize = 12;
 
 /// What stands under a call.
 const INDENT: &str = "             ";
@@ -34,14 +36,14 @@ fn name_among<'a>(row: &'a SessionRow, rows: &[SessionRow]) -> &'a String {
     }
 }
 
-/// The list. Names shrink until it fits the terminal.
+/// The list. To fit the terminal, names shrink, and then the least needed columns go.
 pub fn list(rows: &[SessionRow], zone: DefaultZone, style: TextStyle) -> String {
     let period = rows.iter().map(|row| row.start.0).min().zip(rows.iter().map(|row| row.end.0).max());
     let clock = Clock(period, zone);
     let has_users = rows.iter().any(|row| row.user.is_some());
     let servers = Vec::from_iter(rows.iter().map(|row| name_among(row, rows)));
 
-    let table = |name_width: usize, colours: bool| {
+    let table = |name_width: usize, omitted: &[&str], colours: bool| {
         let name = |text: Option<&String>| {
             TableCell::or_unknown(text.map(|text| truncate_middle(&one_line(text), name_width)))
         };
@@ -64,18 +66,27 @@ pub fn list(rows: &[SessionRow], zone: DefaultZone, style: TextStyle) -> String 
                 TableCell::new(&or_unknown(row.response_bytes, bytes)),
             ]);
         }
-        if !has_users {
-            cells.iter_mut().for_each(|row| drop(row.remove(3)));
+        let is_shown = header.map(|title| !omitted.contains(&title) && (has_users || title != "user"));
+        for row in &mut cells {
+            let mut shown = is_shown.iter();
+            row.retain(|_| shown.next() == Some(&true));
         }
-        plain(&cells, if has_users { 5 } else { 4 }, colours)
+        plain(&cells, is_shown[..5].iter().filter(|shown| **shown).count(), colours)
     };
 
-    let fits = |name_width: &usize| {
-        style.width.is_none_or(|width| table(*name_width, false).lines().all(|line| line.width() < width))
+    let fits = |(name_width, omitted): &(usize, &[&str])| {
+        style
+            .width
+            .is_none_or(|width| table(*name_width, omitted, false).lines().all(|line| line.width() < width))
     };
-    let name_width = (NARROWEST_NAME..=WIDEST_NAME).rev().find(fits).unwrap_or(NARROWEST_NAME);
+    let optional: &[&str] = if has_users { &["results", "client"] } else { &["results"] };
+    let layouts = (0..=optional.len()).flat_map(|omitted| {
+        let narrowest = if omitted == optional.len() { NARROWEST_NAME } else { READABLE_NAME };
+        (narrowest..=WIDEST_NAME).rev().map(move |name_width| (name_width, &optional[..omitted]))
+    });
+    let (name_width, omitted) = layouts.into_iter().find(fits).unwrap_or((NARROWEST_NAME, optional));
     let mut out =
-        String::from_iter(table(name_width, style.colours).lines().map(|line| format!(" {line}\n")));
+        String::from_iter(table(name_width, omitted, style.colours).lines().map(|line| format!(" {line}\n")));
     if let Some((first, _)) = period {
         out += &format!("\nFrom {}, in {zone}\n", zone.show(first).format("%Y-%m-%d"));
     }
@@ -126,7 +137,13 @@ pub fn detail(detail: &SessionDetail, zone: DefaultZone, style: TextStyle) -> St
     out.push('\n');
 
     let name_of = |call: &CallRow| {
-        truncate_middle(&one_line(call.tool.as_deref().unwrap_or("(not named)")), WIDEST_NAME)
+        let tool = truncate_middle(&one_line(call.tool.as_deref().unwrap_or("(not named)")), WIDEST_NAME);
+        match &call.user {
+            Some(user) if detail.session.user.is_none() => {
+                format!("{}: {tool}", truncate_middle(&one_line(user), WIDEST_NAME))
+            }
+            _ => tool,
+        }
     };
     let name_width = detail.calls.iter().map(|call| name_of(call).width()).max().unwrap_or(0);
     let width = style.width.unwrap_or(usize::MAX);

@@ -117,6 +117,10 @@ async fn classify<'a>(engines: &[ListedEngine], all: &'a [Deployment]) -> Vec<(&
 }
 
 fn table(rows: &[(&Deployment, bool)], suggestion: Suggestion) -> String {
+    // An assistant learns only of what the user has named.
+    if crate::assistant::server::is_answering() {
+        return "ask the user to start the servers, or to give `mcpp mcp` other inputs\n".to_owned();
+    }
     if rows.is_empty() {
         return "no running containers\n".to_owned();
     }

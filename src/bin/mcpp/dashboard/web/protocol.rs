@@ -310,6 +310,9 @@ responses! {
         rows: Vec<SessionSummary>,
         /// The number that the rows are the latest of.
         total: u64,
+        /// What the logs do not show.
+        notes: Vec<String>,
+        coverage: Coverage,
     }
 
     /// `GET sessions` with `id` and `zone` too: the output of `mcpp sessions --id`. 404 if the period has no such session.

@@ -50,7 +50,7 @@ fn to_summary(row: SessionRow) -> SessionSummary {
 
 pub(super) async fn sessions(state: &WebState, params: &Params, key: String) -> ApiResult {
     let (range, zone) = (state.range(params, 0)?, params.zone()?.unwrap_or(DefaultZone::Fixed(0)));
-    let selector = params.get("id").map(SessionSelector::new);
+    let selector = params.get("id").map(|id| SessionSelector::new(id, None, None));
     let filter = SessionFilter { has_failed: params.get("failed") == Some("true"), user: None };
     let history = History::select(state, params, Criteria::default()).await?;
 
@@ -61,8 +61,13 @@ pub(super) async fn sessions(state: &WebState, params: &Params, key: String) -> 
         })?;
         if selector.is_none() {
             let (rows, counts) = collector.latest(&filter, MAX_ROWS).map_err(to_problem)?;
-            let list =
-                SessionList { rows: rows.into_iter().map(to_summary).collect(), total: counts.selected };
+            notes.add_gaps();
+            let list = SessionList {
+                rows: rows.into_iter().map(to_summary).collect(),
+                total: counts.selected,
+                notes: counts.to_notes(&filter),
+                coverage: notes.to_coverage(&range),
+            };
             return Ok((to_body(&list), Instant::now()));
         }
 
