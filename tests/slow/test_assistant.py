@@ -19,7 +19,7 @@ CALLS = [
 
 class Assistant(Case):
     def test_official_clients(self) -> None:
-        clients = {
+        clients: dict[str, tuple[list[object], int]] = {
             "python": ([python_with("mcp==2.3.0"), HERE / "tool_caller.py"], 2),
             "typescript": (["node", shutil.copy(HERE / "tool_caller.mjs", typescript_sdk())], 1),
         }

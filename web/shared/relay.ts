@@ -43,7 +43,7 @@ export function showRelaySections(report: Report, { server, hasRange, worstSessi
     [["Tool", "name"], ...numbers("Sessions", "Repeats", "Tokens"), ["Worst session", "wide"]],
     own(report.loops).map((row) => [
       format.subject(row),
-      ...[row.sessions, row.repeats, row.tokens].map(format.count),
+      ...[row.sessions, row.repeats, row.tokens ?? undefined].map(format.count),
       (worstSession ?? command)(row),
     ]),
   );
