@@ -172,11 +172,8 @@ fn a_server_is_selected_by_its_whole_name_and_its_labels_are_masked() {
         });
         format!("{line}\n")
     };
-    let log = write_file(
-        dir.path(),
-        "export.ndjson",
-        &[line("api", 1), line("api", 2), line("my-api", 3)].concat(),
-    );
+    let log =
+        write_file(dir.path(), "export.ndjson", [line("api", 1), line("api", 2), line("my-api", 3)].concat());
     let mut client = Client::start(mcpp(["mcp", &log]));
 
     for (server, count) in [("api", 2), ("API-2", 1), ("shop-my-api-3", 1), ("my-api", 1)] {
