@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::client_starts::{ClientLine, is_client_log};
 use super::error_text::ErrorText;
 use super::history::{ContainerEvent, LineKind};
-use super::sessions::CallRecords;
+use super::sessions::loops::ComparableCalls;
 use super::timeline::{TimeSpan, Timeline};
 use mcpp::base::event::{Batch, Cell, Event, Level, NO_TIME, Nanos, RowFlags, SharedOrigin};
 use mcpp::base::text::human::failure_reason;
@@ -31,7 +31,7 @@ pub struct BatchFacts {
     pub(super) damaged: u64,
     pub(super) gaps: u64,
     pub(super) calls: Vec<CallFact>,
-    pub(super) comparable_calls: CallRecords,
+    pub(super) comparable_calls: ComparableCalls,
     pub(super) errors: Vec<ErrorFact>,
     /// Lines on stderr without a level: origin, time and text.
     pub(super) stderr: Vec<(usize, Nanos, String)>,
@@ -96,10 +96,11 @@ impl BatchFacts {
         for_each_tool_event(batch, |event| {
             let origin = base + usize::from(batch.rows[event.index].origin);
             self.origins[origin].evidence.observe(&event);
-            let tool = self.push_name(event.tool(batch, &mut scratch));
+            let name = event.tool(batch, &mut scratch);
+            self.comparable_calls.add(batch, &event, name);
+            let tool = self.push_name(name);
             let time = Some(times[event.index]).filter(|time| *time != NO_TIME);
             self.calls.push(CallFact { origin, tool, time, event });
-            self.comparable_calls.add_if_comparable(batch, &event);
             failed.extend(event.error.map(|_| event.index));
         });
         let mut relayed = Vec::new();

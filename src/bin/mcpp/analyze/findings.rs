@@ -7,7 +7,7 @@ use super::report::{
     CallBucket, Change, Comparison, Coverage, DeploymentRow, ErrorGroup, Onset, Report, ResultCost,
     SlowerTool, Timestamp, ToolRow,
 };
-use super::sessions::{SessionError, find_loops};
+use super::sessions::SessionError;
 use super::timeline::TimeSpan;
 use super::totals::{CallCell, ErrorKey, Tool, Totals};
 use super::{conversation, failure_account, lifecycle};
@@ -89,7 +89,7 @@ pub fn to_report(mut totals: Totals, mut earlier: Option<(&str, Totals)>) -> Rep
         ..Report::default()
     };
     conversation::add_to(&mut report, &totals);
-    match find_loops(totals.sorted_calls) {
+    match totals.loops.finish() {
         Ok(loops) => report.loops = loops,
         Err(cause) => report.loops_unknown = Some(SessionError::from(cause).to_string()),
     }

@@ -6,6 +6,7 @@
 
 mod call;
 pub mod evidence;
+pub(super) mod loops;
 mod selector;
 mod sorted_calls;
 mod tally;
@@ -17,23 +18,19 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use serde::Serialize;
 
-use super::report::{LoopRow, Timestamp};
-pub(super) use call::CallRecords;
+use super::report::Timestamp;
 pub use call::session_of;
-use call::{CallTexts, Outcome, Reading, SessionCall};
+use call::{CallRecords, CallTexts, Outcome, Reading, SessionCall};
 use evidence::ServerLine;
 use mcpp::base::event::reducer::Reducer;
 use mcpp::base::event::{Batch, Nanos};
 use mcpp::base::sorting::SharedSort as _;
 use mcpp::base::wording::count;
 use mcpp::mcp::calls::tool_events::for_each_tool_event;
-use mcpp::mcp::calls::tool_lists::estimated_tokens;
 use mcpp::pipeline::sinks::shared::SummarySink;
 use mcpp::pipeline::sinks::shared::time_merge::external_sort::{ExternalSort, SortLimits};
 pub use selector::SessionSelector;
-pub(super) use sorted_calls::SortedCalls;
-use sorted_calls::Step;
-use tally::{Loop, known_sum};
+use sorted_calls::{SortedCalls, Step};
 
 /// The most calls that are shown of one session.
 const MAX_SHOWN_CALLS: usize = 20_000;
@@ -400,27 +397,7 @@ impl ShownCalls {
     }
 }
 
-/// The tools at which sessions go in circles, the most wasteful first.
-pub(super) fn find_loops(calls: SortedCalls) -> io::Result<Vec<LoopRow>> {
-    let mut all = BTreeMap::<(String, String), (LoopRow, (Option<u64>, u64))>::new();
-    calls.walk(|step| {
-        let Step::End(tally) = step else { return Ok(()) };
-        for (tool, Loop { waste, session }) in tally.loops() {
-            let server = tally.first.server.clone();
-            let (row, worst) = all
-                .entry((server.clone(), tool.clone()))
-                .or_insert_with(|| (LoopRow { server, tool, ..LoopRow::default() }, (None, 0)));
-            row.sessions += if tally.first.is_across_sessions { waste.calls + 1 } else { 1 };
-            row.repeats += waste.calls;
-            row.tokens = known_sum(row.tokens, waste.bytes.map(estimated_tokens));
-            if (waste.bytes, waste.calls) > *worst {
-                (*worst, row.session) = ((waste.bytes, waste.calls), session.unwrap_or_else(|| tally.id()));
-            }
-        }
-        Ok(())
-    })?;
-
-    let mut rows = Vec::from_iter(all.into_values().map(|(row, _)| row));
-    rows.shared_sort_by_key(|row| std::cmp::Reverse((row.tokens, row.repeats)));
-    Ok(rows)
+/// The sum of the figures that are known.
+fn known_sum(one: Option<u64>, other: Option<u64>) -> Option<u64> {
+    one.into_iter().chain(other).reduce(u64::saturating_add)
 }

@@ -13,7 +13,7 @@ use super::batch_facts::{BatchFacts, CallFact, ErrorFact, OriginFacts};
 use super::client_starts::ClientStarts;
 use super::error_text::to_example;
 use super::history::{History, LineKind};
-use super::sessions::SortedCalls;
+use super::sessions::loops::LoopFinder;
 use super::timeline::{TimeSpan, Timeline, longer_step};
 use mcpp::base::event::compose;
 use mcpp::base::event::pod::scoped_name;
@@ -175,7 +175,7 @@ pub struct Totals {
     /// The errors that have lost their own groups.
     pub folded_errors: u64,
     /// The calls that may be parts of loops.
-    pub(super) sorted_calls: SortedCalls,
+    pub(super) loops: LoopFinder,
     /// By server, name and namespace, separated by NUL.
     deployment_index: FxHashMap<String, usize>,
     server_index: FxHashMap<String, usize>,
@@ -251,7 +251,7 @@ impl Totals {
         }
         self.damaged += facts.damaged;
         self.gaps += facts.gaps;
-        self.sorted_calls.add(&mut facts.comparable_calls);
+        self.loops.add(&mut facts.comparable_calls);
         for (start, span) in facts.times.buckets() {
             self.times.at(*start).merge(*span);
         }

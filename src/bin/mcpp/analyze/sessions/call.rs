@@ -1,5 +1,6 @@
 //! Reads what a session needs from the record of a call: a relay's line, a span, or a server's own line.
 
+use std::borrow::Cow;
 use std::hash::BuildHasher as _;
 
 use rustc_hash::FxBuildHasher;
@@ -58,7 +59,7 @@ pub struct CallTexts {
 
 /// What is read of the calls.
 #[derive(Clone, Copy)]
-pub(in crate::analyze) enum Reading<'a> {
+pub(super) enum Reading<'a> {
     Figures,
     /// Also the texts, but only of the sessions that this may mean.
     Texts(&'a SessionSelector),
@@ -69,8 +70,6 @@ pub(in crate::analyze) enum Reading<'a> {
 pub(super) struct SessionCall {
     /// The hash of its session; without one, of its caller.
     pub group: u64,
-    /// Whether it is a copy whose group has the failures of its user in all sessions.
-    pub is_across_sessions: bool,
     pub session: Option<String>,
     pub is_inferred: bool,
     pub server: String,
@@ -92,7 +91,6 @@ pub(super) struct SessionCall {
     pub error: Option<String>,
     pub arguments_hash: Option<u64>,
     pub result_hash: Option<u64>,
-    pub request_bytes: Option<u64>,
     pub response_bytes: Option<u64>,
     pub texts: Option<CallTexts>,
 }
@@ -109,11 +107,18 @@ pub(super) fn deployment_of(batch: &Batch, origin: &Origin) -> String {
 }
 
 /// The own fields of a record.
-struct Fields<'a>(Event<'a>);
+pub(super) struct Fields<'a> {
+    event: Event<'a>,
+    is_relayed: bool,
+}
 
-impl Fields<'_> {
+impl<'a> Fields<'a> {
+    pub(super) fn new(event: Event<'a>) -> Fields<'a> {
+        Fields { event, is_relayed: is_relay_logger(event.batch.assigned_value(event.index, Field::LOGGER)) }
+    }
+
     fn value(&self, key: &str) -> Value<'_> {
-        self.0.batch.own_value(self.0.row(), key.as_bytes())
+        self.event.batch.own_value(self.event.row(), key.as_bytes())
     }
 
     /// The first of these fields that has a text or a number.
@@ -126,14 +131,24 @@ impl Fields<'_> {
         texts.into_iter().find(|text| !text.is_empty())
     }
 
-    fn bytes(&self, key: &str) -> Option<Vec<u8>> {
-        let mut bytes = Vec::new();
-        write_value(self.value(key), &mut bytes);
+    fn bytes(&self, key: &str) -> Option<Cow<'_, [u8]>> {
+        let bytes = match self.value(key) {
+            Value::Text(bytes) | Value::Json(bytes) => Cow::Borrowed(bytes),
+            other => {
+                let mut bytes = Vec::new();
+                write_value(other, &mut bytes);
+                Cow::Owned(bytes)
+            }
+        };
         (!bytes.is_empty()).then_some(bytes)
     }
 
     fn number(&self, key: &str) -> Option<f64> {
-        self.text(&[key])?.parse().ok().filter(|number| *number >= 0.0)
+        str::from_utf8(&self.bytes(key)?).ok()?.parse().ok().filter(|number| *number >= 0.0)
+    }
+
+    pub(super) fn size(&self, key: &str) -> Option<u64> {
+        self.number(key).map(|size| size as u64)
     }
 
     fn time(&self, key: &str) -> Option<Nanos> {
@@ -144,13 +159,37 @@ impl Fields<'_> {
         self.bytes(key).map(|bytes| xxh3_64(&bytes))
     }
 
-    fn is_relayed(&self) -> bool {
-        is_relay_logger(self.0.batch.assigned_value(self.0.index, Field::LOGGER))
+    /// A relay cuts and masks its texts, so only its hashes tell calls apart.
+    pub(super) fn arguments_hash(&self) -> Option<u64> {
+        self.hash(if self.is_relayed { ARGUMENTS_HASH } else { ARGUMENTS })
+    }
+
+    pub(super) fn result_hash(&self) -> Option<u64> {
+        self.hash(if self.is_relayed { RESULT_HASH } else { RESULT })
+    }
+
+    /// When its call has ended.
+    pub(super) fn end(&self) -> Option<Nanos> {
+        let previous = Some(self.event.batch.previous_time).filter(|time| *time != NO_TIME);
+        let time = event_time(self.event.row()).or(previous)?;
+        Some(time.saturating_sub(self.time(DELAY).unwrap_or(0)))
+    }
+
+    pub(super) fn outcome(&self, event: &ToolEvent) -> Outcome {
+        match event.error {
+            Some(_) => Outcome::Failed,
+            None if event.duration.is_some() || has_succeeded(&self.event) => Outcome::Ok,
+            None => Outcome::Unknown,
+        }
+    }
+
+    pub(super) fn has_stated_session(&self) -> bool {
+        self.value(INFERRED_SESSION) == Value::Missing && self.session().is_some()
     }
 
     fn session(&self) -> Option<String> {
         let id = self.text(&SESSION_FIELDS)?;
-        if self.is_relayed() && id.len() == 12 && id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        if self.is_relayed && id.len() == 12 && id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
             return Some(id);
         }
         // The stateless revision has no sessions, but FastMCP makes one up for each call.
@@ -168,7 +207,7 @@ impl Fields<'_> {
         let reason = if self.value(TIMED_OUT) != Value::Missing {
             Some("the client's time limit has passed".to_owned())
         } else if has_failed {
-            Some(CallLine::from_event(&self.0).reason)
+            Some(CallLine::from_event(&self.event).reason)
         } else {
             (self.value(ERROR_MARK) != Value::Missing).then(|| "its result reads like an error".to_owned())
         };
@@ -186,72 +225,74 @@ fn has_succeeded(event: &Event<'_>) -> bool {
     line.answered && !line.failed
 }
 
-impl SessionCall {
-    /// Reads a call that has ended at `end`, or has been open for `event.duration` then.
-    fn read(fields: &Fields<'_>, event: &ToolEvent, end: Nanos, reading: Reading<'_>) -> Option<SessionCall> {
-        let (batch, is_relayed) = (fields.0.batch, fields.is_relayed());
-        let origin = &batch.origin(fields.0.row()).origin;
-        let (deployment, session) = (deployment_of(batch, origin), fields.session());
-        let (client, user) = (fields.text(&CLIENT_FIELDS), fields.text(&USER_FIELDS));
-        let address = fields.text(&["client.address"]);
+/// Whose call a record is about.
+pub(super) struct Caller {
+    pub session: Option<String>,
+    pub user: Option<String>,
+    /// The hash of both, because a gateway may share one session among its users. Without a session, that of the caller.
+    pub group: u64,
+}
 
-        let end = end_of(fields.0, end);
-
+impl Caller {
+    pub(super) fn read(fields: &Fields<'_>, deployment: &str) -> Caller {
+        let (session, user) = (fields.session(), fields.text(&USER_FIELDS));
         let identity = match &session {
-            Some(id) if matches!(reading, Reading::Texts(_)) => format!("{deployment}\0{id}"),
-            // A gateway may share one session among its users.
-            Some(id) => format!("{deployment}\0{id}\0{user:?}"),
+            Some(id) => [deployment, id, user.as_deref().unwrap_or_default()].join("\0"),
             None => {
+                let (client, address) = (fields.text(&CLIENT_FIELDS), fields.text(&["client.address"]));
                 // An older relay has logged no session over stdio, where its process is one.
                 let call = fields.text(&["mcpp.call"]).filter(|_| address.is_none());
                 let process = call.as_deref().and_then(|call| call.split('-').next());
                 format!("{deployment}\0{client:?}{user:?}{address:?}{process:?}")
             }
         };
-        let group = xxh3_64(identity.as_bytes());
-        let texts = match reading {
-            Reading::Figures => None,
-            Reading::Texts(selector)
-                if selector.may_mean(session.as_deref(), group) && selector.means_user(user.as_deref()) =>
-            {
-                Some(fields.texts(event.error.is_some()))
-            }
-            Reading::Texts(_) => return None,
-        };
+        Caller { session, user, group: xxh3_64(identity.as_bytes()) }
+    }
+}
 
-        let outcome = match event.error {
-            Some(_) => Outcome::Failed,
-            None if event.duration.is_some() || has_succeeded(&fields.0) => Outcome::Ok,
-            None => Outcome::Unknown,
-        };
-        // A relay cuts and masks its texts, so only its hashes tell calls apart.
-        let [arguments, result] =
-            if is_relayed { [ARGUMENTS_HASH, RESULT_HASH] } else { [ARGUMENTS, RESULT] };
+impl SessionCall {
+    /// Reads a call that has ended at `end`, or has been open for `event.duration` then.
+    fn read(fields: &Fields<'_>, event: &ToolEvent, end: Nanos, reading: Reading<'_>) -> Option<SessionCall> {
+        let batch = fields.event.batch;
+        let origin = &batch.origin(fields.event.row()).origin;
+        let deployment = deployment_of(batch, origin);
+        let Caller { session, user, mut group } = Caller::read(fields, &deployment);
+
+        let mut texts = None;
+        if let Reading::Texts(selector) = reading {
+            if !selector.may_mean(session.as_deref(), group) || !selector.means_user(user.as_deref()) {
+                return None;
+            }
+            texts = Some(fields.texts(event.error.is_some()));
+            // One session is shown with all its users.
+            if let Some(id) = &session {
+                group = xxh3_64(format!("{deployment}\0{id}").as_bytes());
+            }
+        }
+
         let tool = label_text(Value::Text(event.tool(batch, &mut Vec::new())));
         Some(SessionCall {
             group,
-            is_across_sessions: false,
             is_inferred: session.is_none() || fields.value(INFERRED_SESSION) != Value::Missing,
             session,
             server: origin.template.clone().unwrap_or_else(|| deployment.clone()),
             short_name: compose::short_name(&deployment, &origin.labels).map(str::to_owned),
             deployment,
             log: origin.container.is_none().then(|| log_name(batch).to_owned()),
-            client,
+            client: fields.text(&CLIENT_FIELDS),
             user,
-            address,
+            address: fields.text(&["client.address"]),
             tool: Some(tool).filter(|tool| !tool.is_empty()),
             start: end.saturating_sub(event.duration.unwrap_or(0)),
             end,
             duration: event.duration,
             is_call: event.is_call,
             is_derived: batch.is_derived_call(event.index),
-            outcome,
+            outcome: fields.outcome(event),
             error: event.error.map(|class| class.as_str().to_owned()),
-            arguments_hash: fields.hash(arguments),
-            result_hash: fields.hash(result),
-            request_bytes: fields.number("mcpp.request.size").map(|size| size as u64),
-            response_bytes: fields.number("mcpp.response.size").map(|size| size as u64),
+            arguments_hash: fields.arguments_hash(),
+            result_hash: fields.result_hash(),
+            response_bytes: fields.size("mcpp.response.size"),
             texts,
         })
     }
@@ -271,11 +312,6 @@ impl SessionCall {
     }
 }
 
-/// When the call of a record with this time has ended.
-pub(super) fn end_of(event: Event<'_>, time: Nanos) -> Nanos {
-    time.saturating_sub(Fields(event).time(DELAY).unwrap_or(0))
-}
-
 /// An id that finds the session of a record, if it is about a call.
 pub fn session_of(event: Event<'_>) -> Option<String> {
     let is_set = |field| event.batch.value(event.index, field) != Value::Missing;
@@ -283,10 +319,10 @@ pub fn session_of(event: Event<'_>) -> Option<String> {
         return None;
     }
 
-    let tool =
-        ToolEvent { index: event.index, name: Cell::Missing, is_call: true, error: None, duration: None };
-    let call = SessionCall::read(&Fields(event), &tool, event_time(event.row())?, Reading::Figures)?;
-    Some(call.session.unwrap_or_else(|| inferred_id(call.group, call.end)))
+    let origin = &event.batch.origin(event.row()).origin;
+    let caller = Caller::read(&Fields::new(event), &deployment_of(event.batch, origin));
+    let time = event_time(event.row())?;
+    Some(caller.session.unwrap_or_else(|| inferred_id(caller.group, time)))
 }
 
 /// The calls of a batch, encoded for sorting.
@@ -308,53 +344,29 @@ pub(super) fn deployment_key(deployment: &str) -> u64 {
 }
 
 impl CallRecords {
-    fn read(&mut self, batch: &Batch, event: &ToolEvent, reading: Reading<'_>) -> Option<SessionCall> {
-        let fields = Fields(Event { batch, index: event.index });
-        let Some(end) =
-            event_time(fields.0.row()).or(Some(batch.previous_time).filter(|time| *time != NO_TIME))
-        else {
-            self.untimed += u64::from(event.is_call);
-            return None;
-        };
-        self.close(batch, event);
-        SessionCall::read(&fields, event, end, reading)
-    }
-
     /// Notes the end of a call that a relay may have reported as running.
     pub(super) fn close(&mut self, batch: &Batch, event: &ToolEvent) {
         if event.duration.is_none_or(|duration| duration >= SHORTEST_ANNOUNCED) {
-            self.closed.extend(Fields(Event { batch, index: event.index }).hash("mcpp.call"));
+            self.closed.extend(Fields::new(Event { batch, index: event.index }).hash("mcpp.call"));
         }
     }
 
     pub(super) fn add(&mut self, batch: &Batch, event: &ToolEvent, reading: Reading<'_>) {
-        let call = self.read(batch, event, reading);
-        self.rows.extend(call.map(|call| call.encode()));
-    }
-
-    /// Adds a call if it can be part of a loop.
-    pub(in crate::analyze) fn add_if_comparable(&mut self, batch: &Batch, event: &ToolEvent) {
-        let fields = Fields(Event { batch, index: event.index });
-        let arguments = if fields.is_relayed() { ARGUMENTS_HASH } else { ARGUMENTS };
-        if !event.is_call || fields.value(arguments) == Value::Missing {
+        let fields = Fields::new(Event { batch, index: event.index });
+        let Some(end) = fields.end() else {
+            self.untimed += u64::from(event.is_call);
             return;
-        }
-
-        let Some(call) = self.read(batch, event, Reading::Figures) else { return };
-        self.rows.push(call.encode());
-        // A gateway may open a session for each call.
-        if call.outcome == Outcome::Failed && call.user.is_some() && !call.is_inferred {
-            let group = xxh3_64(format!("{}\0\0{:?}", call.deployment, call.user).as_bytes());
-            self.rows.push(SessionCall { group, is_across_sessions: true, ..call }.encode());
-        }
+        };
+        self.close(batch, event);
+        self.rows.extend(SessionCall::read(&fields, event, end, reading).map(|call| call.encode()));
     }
 
     /// Adds the relays' lines about calls that have not ended yet.
     pub(super) fn add_open_calls(&mut self, batch: &Batch, reading: Reading<'_>) {
         let mut is_noted = vec![false; batch.origins.len()];
         for_each_relay_line(batch, |line| {
-            let fields = Fields(Event { batch, index: line.index });
-            let row = fields.0.row();
+            let fields = Fields::new(Event { batch, index: line.index });
+            let row = fields.event.row();
             if !std::mem::replace(&mut is_noted[usize::from(row.origin)], true) {
                 self.relayed.push(deployment_key(&deployment_of(batch, &batch.origin(row).origin)));
             }

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use serde::Serialize;
 
 use super::SessionDetail;
-use super::call::{CallRecords, Outcome, Reading, deployment_of, end_of};
+use super::call::{CallRecords, Fields, Outcome, Reading, deployment_of};
 use super::sorted_calls::OpenCalls;
 use crate::analyze::log_name::log_name;
 use crate::analyze::report::Timestamp;
@@ -177,8 +177,8 @@ impl Reducer for EvidenceCollector {
             let row = &batch.rows[event.index];
             is_call[event.index] = true;
             found.long_calls.close(batch, &event);
-            let Some((time, duration)) = event_time(row).zip(event.duration) else { return };
-            let end = end_of(Event { batch, index: event.index }, time);
+            let end = Fields::new(Event { batch, index: event.index }).end();
+            let Some((end, duration)) = end.zip(event.duration) else { return };
             if is_own[usize::from(row.origin)] {
                 let others = self
                     .windows_in(end.saturating_sub(duration) + 1..=end - 1)

@@ -53,38 +53,20 @@ pub(super) enum Step<'a> {
     End(&'a Tally),
 }
 
-/// The calls that were read so far.
-pub struct SortedCalls {
+/// Sorts rows by their bytes, and keeps a failure of its temporary file for the end.
+pub(super) struct RowSort {
     rows: ExternalSort,
-    open: OpenCalls,
-    relayed: FxHashSet<u64>,
-    pub(super) untimed: u64,
     failure: Option<io::Error>,
 }
 
-impl Default for SortedCalls {
-    fn default() -> SortedCalls {
-        SortedCalls {
-            rows: ExternalSort::new(SortLimits::default(), None),
-            open: OpenCalls::default(),
-            relayed: FxHashSet::default(),
-            untimed: 0,
-            failure: None,
-        }
+impl Default for RowSort {
+    fn default() -> RowSort {
+        RowSort { rows: ExternalSort::new(SortLimits::default(), None), failure: None }
     }
 }
 
-impl SortedCalls {
-    /// Takes the calls of a batch.
-    pub(in crate::analyze) fn add(&mut self, records: &mut CallRecords) {
-        let CallRecords { rows, running, closed, relayed, untimed } = std::mem::take(records);
-        self.untimed += untimed;
-        self.relayed.extend(relayed);
-        rows.iter().for_each(|row| self.push(row));
-        self.open.add(running, closed);
-    }
-
-    fn push(&mut self, row: &[u8]) {
+impl RowSort {
+    pub(super) fn push(&mut self, row: &[u8]) {
         if self.failure.is_some() {
             return;
         }
@@ -94,14 +76,38 @@ impl SortedCalls {
         }
     }
 
-    pub(super) fn walk(mut self, mut visit: impl FnMut(Step<'_>) -> io::Result<()>) -> io::Result<()> {
-        self.open.take().for_each(|call| self.push(&call.encode()));
-        if let Some(cause) = self.failure {
-            return Err(cause);
+    pub(super) fn finish(mut self, mut visit: impl FnMut(&[u8]) -> io::Result<()>) -> io::Result<()> {
+        match self.failure {
+            Some(cause) => Err(cause),
+            None => self.rows.finish(|_, row| visit(row)),
         }
+    }
+}
+
+/// The calls that were read so far.
+#[derive(Default)]
+pub(super) struct SortedCalls {
+    rows: RowSort,
+    open: OpenCalls,
+    relayed: FxHashSet<u64>,
+    pub(super) untimed: u64,
+}
+
+impl SortedCalls {
+    /// Takes the calls of a batch.
+    pub(super) fn add(&mut self, records: &mut CallRecords) {
+        let CallRecords { rows, running, closed, relayed, untimed } = std::mem::take(records);
+        self.untimed += untimed;
+        self.relayed.extend(relayed);
+        rows.iter().for_each(|row| self.rows.push(row));
+        self.open.add(running, closed);
+    }
+
+    pub(super) fn walk(mut self, mut visit: impl FnMut(Step<'_>) -> io::Result<()>) -> io::Result<()> {
+        self.open.take().for_each(|call| self.rows.push(&call.encode()));
 
         let mut current: Option<Tally> = None;
-        self.rows.finish(|_, row| {
+        self.rows.finish(|row| {
             let call = SessionCall::decode(row)?;
             // It stands for a running call, whose own line has its session.
             if call.is_derived && self.relayed.contains(&deployment_key(&call.deployment)) {
