@@ -1,7 +1,8 @@
 //! Restores the control characters that rsyslog writes as `#` and three octal digits.
 //!
 //! rsyslog leaves a `#` of the text as it is, so `#012` may also be part of a number or a password. Line breaks and tabs are restored
-//! only in a message with a sure sign of them, which is an indented line or several tabs, and never inside a secret.
+//! only in a message with a sure sign of them, which is an indented line, several tabs or a tab beside a colour code, and never
+//! inside a secret.
 
 use std::borrow::Cow;
 
@@ -48,9 +49,11 @@ fn has_layout(text: &[u8]) -> bool {
         text[..*at].last().is_some_and(u8::is_ascii_alphanumeric)
             && text.get(at + ESCAPE_LEN).is_some_and(|next| !next.is_ascii_digit())
     };
+    let is_coloured = memmem::find(text, b"#033[").is_some();
+    let min_tabs = if is_coloured { 1 } else { 2 };
     ["#012  ", "#012#011", "#015#012"].iter().any(|sign| memmem::find(text, sign.as_bytes()).is_some())
         || text.trim_ascii_start().starts_with(b"#011at ")
-        || memmem::find_iter(text, b"#011").filter(is_column).count() > 1
+        || memmem::find_iter(text, b"#011").filter(is_column).count() >= min_tabs
 }
 
 #[cfg(test)]
@@ -69,6 +72,7 @@ mod tests {
         for text in [
             "\x1b[31mERROR\x1b[0m no disk",
             "2026-03-10T10:00:00Z\tERROR\tshop/pay.go:7\tno disk",
+            "\x1b[33mWARN\x1b[0m low\tagain password=Xy7#011kLmn",
             "\tat of.A(A.java:1)",
             "failed\nTraceback (most recent call last):\n  File \"a.py\", line 1\nKeyError: 'a'\n\tmore\r\nend",
             "{\n  \"level\": \"error\"\n}",
