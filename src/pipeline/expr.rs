@@ -5,7 +5,7 @@
 //! * A missing field makes a comparison false, including `!=` and `not in`; `not` inverts that result.
 //! * The parser recovers from errors, so one run reports all of them.
 //!
-//! The grammar is in `docs/reference/expressions.md`. [`parse`] parses, [`check`] type-checks, [`eval`] evaluates,
+//! [`parse`] has the grammar and parses, [`check`] type-checks, [`eval`] evaluates,
 //! [`requirement`] derives the texts to search for, and [`missing`] warns about missing fields.
 
 mod arithmetic;

@@ -1,89 +1,11 @@
-//! Checks that `docs/reference/fields.md` matches the table in `base/event/field.rs`.
+//! Checks that the built-in fields of `base/event/field.rs` displace no field of a record.
 
 use std::collections::BTreeSet;
-use std::fmt::Write;
 
 use mcpp::base::event::field::{ALIASES, KNOWN};
 use serde_json::{Value as Json, json};
 
 use crate::harness::isolated;
-
-const HEAD: &str = "\
-# Fields
-
-<!-- generated: MCPP_BLESS=1 tests/run fields:: -->
-
-An event has these built-in fields, plus those of its log line. Use them in [expressions](expressions.md) and settings:
-
-```console
-mcpp logs --all --where 'level >= WARN or tool.duration > 500ms'
-```
-
-*NDJSON* is the key in exported lines; fields without one are not exported. An unknown value is an absent key, never null.
-`tool.duration` is in milliseconds there, in nanoseconds elsewhere. Times are RFC 3339 in UTC with nine digits.
-
-| field | type | NDJSON | Elasticsearch (ECS) | OpenTelemetry | made by | meaning |
-|---|---|---|---|---|---|---|
-";
-
-const NAMES: &str = "
-## Other fields
-
-- A line's own fields keep their names, unless the name is built in: a logged `id` becomes `record.id`. In expressions,
-  `record.NAME` selects any of them.
-- `labels.NAME` is a label of the container, such as `labels.team`. It does not require `enrich`.
-- `pattern` is the message with its [values masked](query.md#patterns), such as `timeout after <*> on <*>`. It is exported only
-  after `set: { pattern: pattern }`.
-- A line's own field `pattern` takes precedence, and `exists`, `drop`, `keep` and `rename` see only that field.
-  `pattern(message)` is always the masked message.
-
-## Names in records
-
-`parse` reads these members of a JSON record as built-in fields. The value is written under the name of the field, so a record's `target`
-is `logger` in the output; conditions, templates and settings accept both names. If a record has several keys for one field, one is
-read and the others stay fields of the record, under their own names. So does a value that cannot be parsed, such as an unknown level, or
-a time that is more than a day from the container engine's.
-
-`name` is read as the logger in records of Python, pino and bunyan; a text `log` is the message. `event`, `text` and `M` are the
-message only if the record also has a time or a level.
-The members of a `fields` object become top-level fields; a member whose name is already taken becomes `fields.NAME`.
-
-| field | names in records |
-|---|---|
-";
-
-fn name(text: &str) -> String {
-    if text.is_empty() { "–".to_owned() } else { format!("`{text}`") }
-}
-
-#[test]
-fn fields_page_is_up_to_date() {
-    let mut page = HEAD.to_owned();
-    for field in KNOWN {
-        writeln!(
-            page,
-            "| `{}` | {} | {} | {} | {} | {} | {} |",
-            field.name,
-            field.ty,
-            name(field.json),
-            name(field.ecs),
-            name(field.otlp),
-            field.from,
-            field.doc
-        )
-        .unwrap();
-    }
-    page.push_str(NAMES);
-    for (field, names) in ALIASES {
-        let names: Vec<String> = names.iter().map(|name| format!("`{name}`")).collect();
-        writeln!(page, "| `{}` | {} |", field.name(), names.join(" ")).unwrap();
-    }
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/fields.md");
-    if std::env::var_os("MCPP_BLESS").is_some() {
-        std::fs::write(path, &page).unwrap();
-    }
-    assert_eq!(std::fs::read_to_string(path).unwrap(), page, "run MCPP_BLESS=1 tests/run fields::");
-}
 
 /// Every name that mcpp itself writes, reads or uses.
 fn all_names() -> BTreeSet<&'static str> {

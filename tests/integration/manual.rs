@@ -3,13 +3,14 @@
 //! * An `sh` block has to succeed on any machine.
 //! * A `console` block needs a container engine, a server or data. Its commands run without those, so they may wait,
 //!   or fail for that reason alone. The tests of each feature have the real parts.
+//! * A `yaml` block with sources, stages or sinks has to pass `mcpp check`.
 //! * `tests/slow/test_guides.py` follows the guides.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::harness::write_file;
+use crate::harness::{mcpp, write_file};
 
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
@@ -132,6 +133,61 @@ fn every_sh_block_succeeds() {
         }
     }
     assert!(count >= 8);
+}
+
+/// Completes a YAML block that shows a pipeline or a part of one. Other blocks, such as alerts files, give nothing.
+fn complete_pipeline(block: &str) -> Option<String> {
+    let has = |key: &str| block.lines().any(|line| line.starts_with(key));
+    let is_helm_values = has("image:");
+    if is_helm_values || !(has("sources:") || has("stages:") || has("sinks:")) {
+        return None;
+    }
+
+    let mut pipeline = block.to_owned();
+    if !has("sources:") {
+        pipeline += "sources: { piped: { stdin: {} } }\n";
+    }
+    if !has("stages:") {
+        pipeline += "stages: [ { parse: auto }, { extract: tools } ]\n";
+    }
+    if !has("sinks:") {
+        pipeline += "sinks: { screen: { console: {} } }\n";
+    }
+    Some(pipeline)
+}
+
+#[test]
+fn mcpp_accepts_every_pipeline() {
+    let variable = regex::Regex::new(r"\$\{(\w+)").unwrap();
+    let (dir, mut count) = (workplace(), 0);
+    write_file(dir.path(), "ca.pem", page("fixtures/tls/ca.pem"));
+    write_file(dir.path(), "teams.csv", "deployment,team\nshop,web\n");
+
+    for (path, text) in pages_but_guides() {
+        for pipeline in blocks(&text, "yaml").into_iter().filter_map(complete_pipeline) {
+            let mut check = mcpp(["check", &write_file(dir.path(), "example.yaml", &pipeline)]);
+            for found in variable.captures_iter(&pipeline) {
+                let value = if found[1].ends_with("URL") { "https://example.com" } else { "some-value" };
+                check = check.env(&found[1], value);
+            }
+            let done = check.output();
+            assert!(done.status.success(), "{}:\n{pipeline}\n{}", path.display(), done.stderr);
+            count += 1;
+        }
+    }
+    assert!(count > 60, "{count}");
+}
+
+#[test]
+fn the_example_expressions_are_valid() {
+    let page = page("docs/reference/expressions.md");
+    let examples = blocks(&page, "text").into_iter().flat_map(str::lines);
+    let examples: Vec<&str> = examples.filter_map(|line| line.strip_prefix("> ")).collect();
+    for example in &examples {
+        let found = mcpp::pipeline::expr::Expr::parse(example);
+        assert!(found.is_ok(), "{example}: {found:?}");
+    }
+    assert!(examples.len() > 5);
 }
 
 /// Only mcpp runs, without a network or an engine, and records each exit code and the file with its messages.

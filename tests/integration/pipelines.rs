@@ -606,7 +606,7 @@ fn init_prints_pipelines_that_need_no_checkout() {
         let name = line.split(' ').next().unwrap();
         assert!(
             line.ends_with('.')
-                && include_str!("../../docs/reference/ready-made.md").contains(&format!("`{name}`")),
+                && include_str!("../../docs/reference/pipeline.md").contains(&format!("`{name}`")),
             "{line}"
         );
         let printed = mcpp(["init", name]).output().assert_code(0);

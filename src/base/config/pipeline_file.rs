@@ -84,12 +84,12 @@ pub struct RunOptions {
     /// HTTP endpoint that serves `/healthz`, `/readyz` and `/metrics`. Disabled by default.
     pub api: Option<ApiSettings>,
     /// Alert rules to evaluate, as in `mcpp monitor`: `true` for the default rules, the paths of alerts files, or the
-    /// contents of one. See [alerts.md](alerts.md).
+    /// contents of one. See [Alerts](../reference/alerts.md).
     pub alerts: Option<AlertsSection>,
-    /// Serve the dashboard in the browser. See [web.md](web.md).
+    /// Serve the dashboard in the browser. See [its page](../reference/web.md).
     #[serde(skip_serializing)]
     pub web: Option<WebSettings>,
-    /// Tests of this pipeline, which `mcpp test` runs. See [testing.md](testing.md).
+    /// Tests of this pipeline, which `mcpp test` runs. See [Testing](../reference/testing.md).
     pub tests: Option<Vec<TestCase>>,
 }
 

@@ -115,7 +115,12 @@ pub fn root_name(name: &str) -> &str {
 }
 
 /// JSON keys that `parse` maps to built-in fields, most common first. If a record has several for one field, `parse`
-/// maps one and leaves the others as record fields.
+/// maps one and leaves the others as record fields. So it does with an unknown level, and with a time that is more than a day
+/// from the container engine's.
+///
+/// `event`, `text` and `M` are the message only if the record also has a time or a level. Besides these keys, `name` is the
+/// logger in records of Python, pino and bunyan, and a text `log` is the message. The members of a `fields` object become
+/// top-level fields, or `fields.NAME` if that name is taken.
 pub const ALIASES: &[(Field, &[&str])] = &[
     (
         Field::TIMESTAMP,
@@ -218,7 +223,7 @@ pub fn aliases_of(field: Field) -> &'static [&'static str] {
     ALIASES.iter().find(|(target, _)| *target == field).map_or(&[], |(_, keys)| keys)
 }
 
-/// One line of the table in `docs/reference/fields.md`.
+/// One line of the table in `docs/tables/fields.md`.
 #[derive(Debug)]
 pub struct KnownField {
     /// Name in expressions, settings and schemas.

@@ -1,4 +1,4 @@
-//! The catalogue of all metrics that mcpp exposes. HELP texts and `docs/reference/metrics.md` are generated from it.
+//! The catalogue of all metrics that mcpp exposes. HELP texts and `docs/tables/metrics.md` are generated from it.
 //!
 //! * Metrics are built from their entries ([`lookup`]); a missing entry is a compile error.
 //! * Names follow Prometheus conventions: counters end in `_total`, and the unit is a suffix.

@@ -1,10 +1,22 @@
 //! The expression parser. The grammar, from lowest to highest precedence:
 //!
 //! ```text
-//! expression = and-chain { "or" and-chain }
-//! and-chain  = negation { "and" negation }
-//! negation   = "not" negation | condition
-//! condition  = value [ op value | [ "not" ] "in" value ]
+//! expression  = conjunction { "or" conjunction }
+//! conjunction = negation { "and" negation }
+//! negation    = "not" negation | condition
+//! condition   = value [ comparison value ]
+//! comparison  = "==" | "=" | "!=" | "<" | "<=" | ">" | ">=" | [ "not" ] "in"
+//!             | "contains" | "matches" | "starts_with" | "ends_with"
+//! value       = sum { "??" sum }
+//! sum         = product { ( "+" | " - " ) product }
+//! product     = operand { ( "*" | "/" | "%" ) operand }
+//! operand     = "-" operand | atom { "." name | "[" ( integer | text ) "]" }
+//! atom        = literal | field | "(" expression ")" | "exists" "(" expression ")"
+//!             | function "(" expressions ")" | "[" expressions "]"
+//!             | "if" expression "then" expression "else" expression
+//! field       = letter { letter | digit | "_" | "-" | "." } | "`" any characters "`"
+//! literal     = text | number | level | duration | size | time | "true" | "false"
+//! text        = '"' … '"' | "'" … "'"
 //! ```
 //!
 //! `operand` parses values. An invalid condition is reported and skipped up to the next `and`, `or` or `)`.

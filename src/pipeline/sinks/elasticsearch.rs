@@ -6,6 +6,9 @@
 //!   ([`reduced_document`]); if that is rejected too, it becomes a dead letter.
 //! * Rejections not caused by the document (permissions, full disk, closed index, shard limit) are retried until they
 //!   clear.
+//!
+//! With `format: beats`, the template maps text as keywords, like Filebeat's. Any other template then takes precedence, and a
+//! missing permission is only a warning.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -67,16 +70,13 @@ const MAX_QUOTE_FACTOR: usize = 8;
 /// Minimum interval between warnings about reduced documents.
 const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Indexes events in Elasticsearch (7 to 9) or OpenSearch (1 to 3). Documents use the event id as `_id` and the
-/// `create` operation, so resending after a failure or a kill creates no duplicates, except across two indices (a data
-/// stream that rolled over in between). A document that the index rejects, for example for a mapping conflict, is
-/// stored with the record's own fields in one string, `record_json` (`mcp.fields_json` in the `ecs` format). If that is
-/// rejected too, the event becomes a dead letter with the index's reason. While an index is closed, full or read-only, or
-/// cannot be created, its documents are retried.
+/// Indexes events in [Elasticsearch or OpenSearch](../reference/destinations.md#elasticsearch-and-opensearch), of the versions
+/// 7 to 9 and 1 to 3. The event id is the document's `_id`, so a resent event is stored once,
+/// unless a data stream has rolled over in between.
 ///
-/// `template: true` installs a template for the sink's own index names, which
-/// [displaces no other writer's](destinations.md#index-templates). With `format: beats`, it maps text as
-/// keywords, like Filebeat's; any other template then takes precedence, and a missing permission is only a warning.
+/// If the index rejects a document, as for a mapping conflict, mcpp sends it again with the record's own fields in one
+/// string, `record_json` (`mcp.fields_json` in the `ecs` format). If that is rejected too, the event becomes a dead letter.
+/// While an index is closed, full or read-only, its events wait.
 #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ElasticsearchSettings {

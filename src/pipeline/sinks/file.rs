@@ -82,7 +82,7 @@ pub const KIND: SinkKind = SinkKind {
 #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct FileSettings {
-    /// The file to write; it may have [fields and dates](sinks.md#a-file-per-server-or-day). No other sink or source may
+    /// The file to write; it may have [fields and dates](../reference/destinations.md#a-file-per-server-or-day). No other sink or source may
     /// use it. Rotated files are `PATH.1`, `PATH.2`, …; `rotate` limits only those that mcpp has rotated.
     pub path: String,
     /// Line format: `json` (one object per line),

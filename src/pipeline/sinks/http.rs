@@ -7,6 +7,7 @@
 //! * Events whose fields produce different URLs or headers form different groups.
 //! * A retry keeps its `Idempotency-Key`. A 409 response to a retry means that the server is still processing an
 //!   earlier attempt, so retries continue until a final response or for five minutes.
+//! * 408, 425, 429 and 5xx are retried, honouring `Retry-After`. 401, 403, 404, 415 and redirects pause delivery.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
@@ -65,10 +66,8 @@ pub const KIND: SinkKind = SinkKind {
     build,
 };
 
-/// Sends events as JSON to an HTTP server. A 2xx response means stored. 408, 425, 429 and 5xx are retried, honouring
-/// `Retry-After`, as is a 409 for a retry that the server is still processing, for up to five minutes. 401, 403, 404,
-/// 415 and redirects pause delivery and are logged. After any other status, an event becomes a dead letter if the server
-/// stores others, and otherwise delivery [pauses](../concepts/delivery.md#refusals) too.
+/// Sends events as JSON to an HTTP server. A 2xx response means that they are stored.
+/// [Delivery](../concepts/delivery.md#refusals) says what happens after another status.
 #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct HttpSettings {
@@ -83,7 +82,7 @@ pub struct HttpSettings {
     #[serde(default)]
     pub format: Option<BodyFormat>,
     /// The JSON to send for each event: `body: { text: "{deployment}: {message}" }`. See
-    /// [Request bodies](#request-bodies). Default: the event.
+    /// [Webhooks](../reference/destinations.md#webhooks). Default: the event.
     #[serde(default)]
     pub body: Option<serde_json::Value>,
     /// The JSON around the array of a request's events: `envelope: { source: mcpp, records: "{events:json}" }`. It counts

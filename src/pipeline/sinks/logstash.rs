@@ -42,7 +42,7 @@ const DEFAULT_PORT: u16 = 5044;
 const FAILED_HOST_DELAY: Duration = Duration::from_secs(30);
 
 /// Sends events to the `beats` input of Logstash (Beats protocol, version 2), in [Filebeat's
-/// layout](migrate.md#event-layout). Events count as delivered once Logstash acknowledges them; the others are resent.
+/// layout](../reference/migrate.md#event-layout). Events count as delivered once Logstash acknowledges them; the others are resent.
 /// To store a resent event once, set `document_id => "%{[@metadata][_id]}"` in Logstash's output.
 #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]

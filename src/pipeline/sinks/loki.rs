@@ -7,6 +7,11 @@
 //! * Structured metadata that Loki does not accept moves into the line; see [`limits`].
 //!
 //! Entries have no sequence numbers: Loki stores two events with the same stream, time and line as one.
+//!
+//! Loki before version 3, or with a schema before v13, accepts no structured metadata; later versions accept 128 pairs or 64
+//! KB per entry. Excess fields are appended as `name=value` for `| logfmt`, or to a JSON object as members for `| json`. A
+//! name that is taken gets the prefix `record_`, and one without ASCII letters or digits becomes its code points (`用户` is
+//! `u7528_u6237`).
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -88,17 +93,11 @@ const FALLBACK_LABEL: (&str, &str) = ("service_name", "unknown_service");
 const HIGH_CARDINALITY_FIELDS: [Field; 6] =
     [Field::ID, Field::MESSAGE, Field::RAW, Field::TIMESTAMP, Field::ENGINE_TIME, Field::TOOL_DURATION];
 
-/// Pushes events to Grafana Loki. An entry that Loki ignores (too old, too far behind its stream, too long) becomes a
-/// dead letter with Loki's reason; the others are stored. Rate limits (429) and 5xx are retried, honouring
-/// `Retry-After`. Loki deduplicates entries with the same labels, time and line, so retries create no duplicates, and
-/// identical lines in the same nanosecond are stored once.
+/// Pushes events to [Grafana Loki](../reference/destinations.md#loki). An entry that Loki ignores, such as one that is too
+/// old or too long, becomes a dead letter with Loki's reason. Loki stores identical lines with the same labels and time once.
 ///
-/// Loki before version 3, or with a schema before v13, accepts no structured metadata (`allow_structured_metadata`);
-/// later versions accept 128 pairs or 64 KB per entry. Excess fields are appended to the line as `name=value`, which
-/// `| logfmt` extracts under the same names. If the line is a JSON object, they are added as members, for `| json`.
-///
-/// In the names that `fields` adds, invalid characters become `_`, and a name that is taken gets the prefix `record_`.
-/// A name without ASCII letters or digits becomes its code points (`用户` is `u7528_u6237`).
+/// Fields become structured metadata, with `_` for the characters that Loki forbids in a name. If Loki does not accept them,
+/// as before version 3 or beyond 128 fields, mcpp appends them to the line instead.
 #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LokiSettings {

@@ -1,8 +1,14 @@
 //! `otlp`: sends events as OpenTelemetry log records, or tool calls as spans, to a Collector or another OTLP receiver.
 //!
-//! * HTTP and gRPC carry the same request: resources, scopes and records, named as in `docs/reference/fields.md`. [`trace_span`]
+//! * HTTP and gRPC carry the same request: resources, scopes and records, named as in `docs/tables/fields.md`. [`trace_span`]
 //!   maps calls to spans.
 //! * A record resent after a failure may arrive twice; `log.record.uid` identifies the duplicates.
+//!
+//! Errors that OTLP defines as retryable, and any 5xx, are retried, honouring `Retry-After` or `RetryInfo`. A rejected
+//! request is halved to find the record at fault. A partial success must not be retried.
+//!
+//! A span ends at the time of the call's end line and starts one duration earlier. A call without a duration gets a
+//! zero-length span, and one without a time gets none. In mcpp's own exports, every record with a duration becomes a span.
 
 use std::collections::BTreeMap;
 
@@ -77,16 +83,11 @@ impl OtlpSignal {
     }
 }
 
-/// Sends events as OpenTelemetry log records to a Collector or another OTLP receiver. Errors that OTLP defines as
-/// retryable, and any 5xx, are retried, honouring `Retry-After` or `RetryInfo`. A rejected request is halved to find the
-/// record [at fault](../concepts/delivery.md#refusals), if there is one. A partial success does not identify the rejected records and must not
-/// be retried, so all records of that request become dead letters with that reason.
+/// Sends events as OpenTelemetry log records to a Collector or another OTLP receiver. If the receiver rejects a part of a
+/// request without saying which, all records of that request become dead letters.
 ///
-/// With `signal: traces`, each finished tool call becomes one span, `tools/call NAME`, with OpenTelemetry's MCP
-/// attributes; other events are dropped as `filtered`. A span ends at the time of the call's end line and starts one
-/// duration earlier. A call without a duration gets a zero-length span; one without a time gets none. Spans form traces
-/// by the line's `trace_id`, else by `session_id`, else one per call. In mcpp's own exports, every record with a
-/// duration becomes a span.
+/// With `signal: traces`, it sends one span for each finished tool call instead, named `tools/call NAME`, and no other
+/// events. Calls form one trace if their lines have the same `trace_id`, or else the same `session_id`.
 #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct OtlpSettings {

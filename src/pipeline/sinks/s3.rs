@@ -44,7 +44,7 @@ pub const KIND: SinkKind = SinkKind {
 const MAX_VALUE_BYTES: usize = 128;
 
 /// Archives events as NDJSON objects in Amazon S3 or a compatible store. `auth` defaults to `aws`. See
-/// [Archiving in S3](#archiving-in-s3).
+/// [Archiving in S3](../reference/destinations.md#s3).
 #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
 // serde cannot deny unknown fields through two flattened levels.
 #[schemars(deny_unknown_fields)]

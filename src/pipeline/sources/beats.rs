@@ -6,6 +6,11 @@
 //!   delivered in parts, each with a partial ack.
 //! * A Beat has 30 seconds to write a window, and otherwise repeats all of it. The parts that are known to be delivered are then
 //!   skipped, so that each attempt gets further.
+//!
+//! An event without a message, or one that the Beat has decoded and that has a level, becomes a line of JSON. A Beat may send
+//! 16 windows ahead, and each waits for the sinks' `delivery.linger`. Lines are joined only within a window or a part of one.
+//! A window of a file's lines that is sent again unchanged has the same ids; a restarted Beat may divide them differently,
+//! and they then get new ones.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
@@ -49,19 +54,11 @@ pub const KIND: SourceKind = SourceKind {
     build,
 };
 
-/// Receives the events of a Beat that has `output.logstash: { hosts: ["127.0.0.1:5044"] }`.
+/// Receives the events of Filebeat and other Beats, as Logstash does. [Receiving logs](../reference/receiving.md) sets up the
+/// senders.
 ///
-/// An event's `message` becomes the line, `@timestamp` its `engine_time`, and the other members its fields. `deployment` is the
-/// pod's workload, the container, the service, the file or the Beat, whichever the event names first. An event without a message, or
-/// one that the Beat has decoded and that has a level, becomes a line of JSON.
-///
-/// The Beat gets its ack when the events are delivered or spooled, so it loses nothing if mcpp is killed. It may send up to 16
-/// batches ahead (`pipelining`). Each waits for the sinks' `delivery.linger`, and lines are joined only within a batch. A batch of a file's lines that is sent again unchanged
-/// has the same ids. A restarted Beat may divide them differently, and they then get new ones.
-///
-/// A batch may have any size: one above `max_body` is delivered and acknowledged in parts, and lines are then joined only within a
-/// part. A batch that is unreadable ends its connection, with a warning. At most 4,096 clients are served at once,
-/// or half the limit on open files; further ones wait.
+/// An event's `message` becomes the line, `@timestamp` its `engine_time`, and the other members its fields. `deployment` is
+/// the pod's workload, the container, the service, the file or the Beat, whichever the event names first.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BeatsSettings {

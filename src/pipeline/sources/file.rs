@@ -3,6 +3,9 @@
 //! * Format and compression are detected from the content.
 //! * Rotated files among the paths (`a.log.1`, `a.log-20250127.gz`) are the backlog of their current file.
 //! * An unreadable file causes a warning and does not stop the others.
+//!
+//! If a compressed file or a JSON array grows, its new lines are read once it has been unchanged for two seconds, or else
+//! after two seconds and one more for each MiB of its size.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -33,14 +36,9 @@ pub const KIND: SourceKind = SourceKind {
     build,
 };
 
-/// Reads files: text, NDJSON, JSON arrays, Docker json-file and Kubernetes logs, also compressed. The format is
-/// detected from the content. Prefixes added by tools (`docker logs -t`, `docker compose logs`,
-/// `kubectl logs --prefix --timestamps`, `stern`) are stripped and provide the deployment and time.
-///
-/// Rotated files (`a.log.1`, `a.log.2.gz`, `a.log-20250127`) are read before their current file. Files rotated before
-/// the first start are read only if a glob matches them (`a.log*`); later rotations are always read. If a compressed
-/// file or a JSON array grows, its new lines are read once it has been unchanged for two seconds, or else after two seconds and one
-/// more for each MiB of its size.
+/// Reads and follows files: text, NDJSON, JSON arrays, and the logs of Docker and Kubernetes, also compressed. The prefixes
+/// of `docker logs -t`, `docker compose logs`, `kubectl logs --prefix --timestamps` and `stern` give a line its deployment
+/// and time. [Log files](../reference/files.md) explains rotation and where reading starts.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct FileSettings {
@@ -60,7 +58,7 @@ pub struct FileSettings {
     /// Keep each line as it is, including a container engine's framing or a tool's prefix.
     #[serde(default)]
     pub verbatim: bool,
-    /// The [encoding](inputs.md#encodings) of files without a byte order mark, such as `windows-1252`. Default: UTF-8.
+    /// The [encoding](../reference/files.md#long-lines-and-encodings) of files without a byte order mark, such as `windows-1252`. Default: UTF-8.
     pub encoding: Option<String>,
     /// Skip the existing lines of a newly found file whose last change is older than this, such as `48h`. Lines added
     /// later are read.

@@ -5,6 +5,14 @@
 //! * Lines with one tag from one address keep their order.
 //!
 //! [`protocol`] serves one client, [`handshake`] checks its key, and [`message`] converts what [`msgpack`] reads to lines.
+//!
+//! The line is in `log`, with its `stream` and `time`. It is in `message` if that is the only member, or if the record has
+//! `stream` or `tailed_path`. A record that has `log` and a level or message, but no `stream`, is an application's own and
+//! becomes a line of JSON. A field of the line with the name of a member gets the prefix `log_`. Docker's labels are the
+//! members that the log options `labels` and `env` add, and `engine_time` is the entry's time.
+//!
+//! With acks, lines are joined only within a chunk, and the parts of a split line are acked before the last one arrives. When
+//! mcpp ends, it resets its connections, so that a sender without acks repeats its next line.
 
 use std::time::Duration;
 
@@ -32,36 +40,14 @@ pub const KIND: SourceKind = SourceKind {
     build,
 };
 
-/// Receives events in Fluentd's forward protocol, plain or compressed with gzip or zstd:
+/// Receives events in Fluentd's forward protocol, from Docker's `fluentd` log driver, Fluent Bit and Fluentd. [Receiving
+/// logs](../reference/receiving.md) sets up the senders.
 ///
-/// ```console
-/// docker run --log-driver fluentd --log-opt fluentd-address=127.0.0.1:24224 --log-opt fluentd-async=true IMAGE
-/// fluent-bit -i tail -p path=app.log -o forward://127.0.0.1:24224 -p require_ack_response=true
-/// ```
+/// A record of Docker's driver becomes the container's line, with its name, id, stream and labels. Split lines are joined.
 ///
-/// A record of Docker's driver becomes the container's line, with its name, id and stream. Split lines are joined, and
-/// the members that the log options `labels` and `env` add become labels.
-///
-/// From Fluent Bit and Fluentd, mcpp takes the line in `log` with its `stream` and `time`. The line may also be in
-/// `message`, if the record has `stream` or `tailed_path`. The other members become record fields, and a field of the
-/// line with the same name gets the prefix `log_`. `kubernetes` also gives it the pod's workload, namespace, container,
-/// image and labels.
-///
-/// A record with only `message` becomes that line. Any other record becomes a line of JSON. So does one that has `log`
-/// and a level or message, but no `stream`. Without a container, `deployment` is the tag. `labels.fluent.tag` has the
-/// tag, and `engine_time` the entry's time. Fluent Bit's metrics, traces and metadata are discarded.
-///
-/// A sender that asks for acks gets one when the events are delivered or spooled, so it loses nothing if mcpp is killed,
-/// and a repeated chunk has the same event ids. Lines are then joined only within a chunk. Without acks, a kill loses the
-/// events in flight. When mcpp ends, it resets its connections, so that such a sender repeats its next line.
-///
-/// Leave Docker's `fluentd-request-ack` off for a busy container: its chunks have one line each, and every line waits for
-/// the sink's `delivery.linger`. It also needs `fluentd-async`, or else the driver mixes up the acks of the two streams and
-/// repeats lines. The parts of a split line are acked before the last one arrives.
-///
-/// A message that is unreadable or too large ends its connection, with a warning. Fluentd's default chunks fit, but its `file` buffer
-/// needs a `chunk_limit_size` below `max_body`. At most 4,096 clients are served at once,
-/// or half the limit on open files; further ones wait.
+/// From Fluent Bit and Fluentd, mcpp takes the line in `log` or `message`, and the other members as its fields. A record
+/// without such a line becomes a line of JSON. `deployment` is the pod's workload or the container, and otherwise the tag,
+/// which is also in `labels.fluent.tag`. Fluent Bit's metrics, traces and metadata are discarded.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ForwardSettings {

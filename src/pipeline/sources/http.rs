@@ -4,6 +4,9 @@
 //!
 //! The shared receiver in `pipeline/sources/shared/` handles limits and delivery, [`body`] converts a body to lines, and [`decoder`]
 //! decodes them.
+//!
+//! With an `Idempotency-Key` header, the event ids derive from the key, the body and the position in it. Otherwise they are
+//! random.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,17 +41,9 @@ pub const KIND: SourceKind = SourceKind {
     build,
 };
 
-/// Receives events over HTTP: `POST` (or `PUT`) one event per line (NDJSON or text) or a JSON array of objects,
-/// optionally compressed with gzip or zstd. A body of the type `text/plain` is always lines. The response is 200 once every event is delivered or spooled, so a client
-/// that retries until it gets 200 loses nothing. With an `Idempotency-Key` header, a retried request gets the same
-/// event ids, derived from the key, the body and the position in it; otherwise ids are random. A `file` sink still writes
-/// the duplicates.
-///
-/// Counts in `metrics` and `aggregate` are saved up to two seconds after the response. If mcpp is killed in between,
-/// they miss that request.
-///
-/// Other statuses: 503 if the events were not delivered in time (some may have been), 429 if too much is in flight, 413
-/// if the body is too large, 401 without the token, and 400, 408 or 415 for unreadable requests.
+/// Receives events by `POST` or `PUT`: NDJSON, lines of text, or a JSON array of objects, optionally compressed with gzip or
+/// zstd. A body of the type `text/plain` is always lines. [Receiving logs](../reference/receiving.md#http-responses) lists
+/// the responses.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct HttpSettings {

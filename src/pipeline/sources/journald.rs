@@ -2,6 +2,10 @@
 //!
 //! The journal is one partition, and the [`decoder`] selects its entries. So the [`cursor`] stays recent even if the selected units
 //! are quiet, and a changed selection keeps it.
+//!
+//! For a container, `PRIORITY` gives the stream instead of `severity`. Lines that the container engine or journald has split
+//! are joined, an entry without text becomes a line of JSON, and mcpp's own output is skipped. A first run reports no hole
+//! among the entries that it finds.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -37,19 +41,15 @@ pub const KIND: SourceKind = SourceKind {
     build,
 };
 
-/// Follows the journal of all boots: `journald: { units: [nginx, "mcp-*"] }`, or for Docker's and Podman's containers
-/// `journald: { matches: { CONTAINER_NAME: ["*"] } }`. It needs the program `journalctl`, and the group `systemd-journal` or root.
+/// Follows the journal of all boots. For the containers that log there, write `journald: { matches: { CONTAINER_NAME: ["*"] }
+/// }`. It needs the program `journalctl`, and the group `systemd-journal` or root.
 ///
-/// `MESSAGE` becomes the line, and the other fields keep their names. `deployment` is the container, else the service, else the
-/// program. `PRIORITY` gives a container's stream, and otherwise `severity`, from which `parse` takes the level of a line without
-/// one. Lines that the container engine or journald has split are joined. An entry without text becomes a line of JSON. mcpp skips
-/// its own output.
+/// `MESSAGE` becomes the line, and the other fields keep their names. `deployment` is the container, the service or the
+/// program. `parse` takes the level from `severity`, which is the entry's `PRIORITY`, if the line has none.
 ///
-/// The position is the journal's cursor. If the entries after it have been vacuumed, mcpp reports a gap and continues with the
-/// oldest one. A first run reports no hole among the entries that it finds. journald itself drops the lines of a service that exceeds its `LogRateLimitBurst`, and logs their number as `N_DROPPED`.
-///
-/// `journalctl` orders the files of different machines by their times, and skips an entry that arrives with a time before its position.
-/// mcpp cannot see that, so give each machine its own directory and source.
+/// If unread entries have been vacuumed, mcpp reports a gap. journald itself drops the lines of a service that exceeds its
+/// `LogRateLimitBurst`, and logs their number as `N_DROPPED`. To read the journals of several machines, give each its own
+/// directory and source, because `journalctl` silently skips an entry that arrives later than a newer one.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct JournaldSettings {

@@ -39,18 +39,18 @@ pub const KIND: SourceKind = SourceKind {
 };
 
 /// Follows the pods of a cluster through its API server, with their init containers and sidecars. The API can lose lines,
-/// which mcpp reports as gaps. To forward complete logs, run `container_files` [on each node](kubernetes.md#on-the-nodes).
+/// which mcpp reports as gaps. To forward complete logs, run `container_files` [on each node](../reference/kubernetes.md#on-the-nodes).
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct KubernetesSettings {
-    /// Read every [MCP workload](kubernetes.md#workloads). Implied if nothing else is selected.
+    /// Read every [MCP workload](../reference/kubernetes.md#workloads). Implied if nothing else is selected.
     #[serde(default)]
     pub all: bool,
     /// Workloads as `NAME` or `NAMESPACE/NAME`, globs such as `mcp-*`, templates, or `pod:NAME`.
     #[serde(default)]
     pub targets: Vec<String>,
     /// Read only pods with all of these labels: a map (an empty value matches any value), or a list of
-    /// [selectors](kubernetes.md#selecting).
+    /// [selectors](../reference/kubernetes.md#selecting).
     #[serde(default)]
     pub labels: LabelFilters,
     /// Workloads, globs and templates to exclude.

@@ -5,6 +5,12 @@
 //!
 //! The shared receiver in `pipeline/sources/shared/` handles limits and delivery, and [`transport`] the responses. [`request`] converts a
 //! body, which it reads through [`wire`], to lines, and [`decoder`] decodes them.
+//!
+//! `extract: tools` counts each `tools/call` span that is neither a client's nor inside another one of its service. Log
+//! records with a span id count nothing, and those from the sink `otlp` keep their ids and counts. A repeated request has the
+//! same event ids and counts nothing, unless mcpp has restarted or received over 28,000 spans since. A span whose parent may
+//! be in the same process waits up to 30 seconds for that parent, and then counts as an event with `event.kind: tool_call`. A
+//! kill loses the counts of waiting spans.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -44,41 +50,15 @@ pub const KIND: SourceKind = SourceKind {
     build,
 };
 
-/// Receives OpenTelemetry log records and spans: gRPC, and protobuf or JSON over HTTP, all on one port and optionally
-/// compressed with gzip or zstd. Metrics are accepted and discarded. To make FastMCP 3 or later, or the Python SDK 2,
-/// send a span for each tool call:
+/// Receives OpenTelemetry log records and spans over gRPC and HTTP, on one port. Metrics are accepted and discarded.
+/// [Receiving logs](../reference/receiving.md#opentelemetry) sets up a server that sends its tool calls.
 ///
-/// ```console
-/// pip install 'opentelemetry-distro>=0.60b0' opentelemetry-exporter-otlp
-/// OTEL_SERVICE_NAME=shop OTEL_EXPORTER_OTLP_ENDPOINT=http://HOST:4317 opentelemetry-instrument python server.py
-/// ```
+/// These events need no `parse`. `deployment` is the resource's `service.name`, `container` its `container.id`, and `logger`
+/// the scope. The resource's other attributes are labels, such as `labels.host.name`. A record's attributes, `trace_id` and
+/// `span_id` are its fields.
 ///
-/// Logs also need the package `opentelemetry-instrumentation-logging`. A server that is stopped loses the spans of its
-/// last five seconds; `OTEL_BSP_SCHEDULE_DELAY=500` shortens that time. The TypeScript SDK 2 needs the server option
-/// `openTelemetry: true`.
-///
-/// These events need no `parse`, and a shared `parse` stage skips them. `deployment` is the resource's `service.name`,
-/// `container` its `container.id`, and its other attributes are labels, such as `labels.host.name`. `logger` is the
-/// scope. Attributes, `trace_id` and `span_id` are the record's own fields. A span has `event.kind: span`, its name as
-/// the message, its end as the time, and the fields `parent_span_id`, `duration_ms`, `span.kind`, `span.remote_parent`,
-/// `span.status`, `span.status_message` and `span.events`; links are dropped. Log records from the sink `otlp` keep
-/// their ids and counts.
-///
-/// `extract: tools` counts each `tools/call` span that is neither a client's nor inside another one of its service.
-/// Log records with a span id count nothing. A repeated request has the same event ids and counts nothing either,
-/// unless mcpp has restarted or received over 28,000 spans since; a `file` sink still writes the duplicates. A span
-/// whose parent may be in the same process waits up to 30 seconds for that parent, and then counts as an event with
-/// `event.kind: tool_call`.
-///
-/// If the pipeline also reads the server's container, the spans count for that container, in place of its log; see
-/// [Containers](containers.md#spans-and-container-logs).
-///
-/// A request succeeds once every event is delivered or spooled. If mcpp is then killed, it loses only the counts of
-/// waiting spans, and up to two seconds of counts in `metrics` and `aggregate`. Exporters repeat a request after 503
-/// (gRPC: `UNAVAILABLE`), which means that too much is in flight or that delivery took too long. Other statuses: 413
-/// (`RESOURCE_EXHAUSTED`) if the body is too large, 401 (`UNAUTHENTICATED`) without the token, and 400
-/// (`INVALID_ARGUMENT`), 408 or 415 for unreadable requests. Exporters send the token with
-/// `OTEL_EXPORTER_OTLP_HEADERS='authorization=Bearer%20TOKEN'`.
+/// A span has `event.kind: span`, its name as the message, and its end as the time. It also has the fields `parent_span_id`,
+/// `duration_ms`, `span.kind`, `span.remote_parent`, `span.status`, `span.status_message` and `span.events`, but no links.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct OtlpSourceSettings {

@@ -60,7 +60,7 @@ pub struct StdinSettings {
     /// Keep each line as it is, including a container engine's framing or a tool's prefix.
     #[serde(default)]
     pub verbatim: bool,
-    /// The [encoding](inputs.md#encodings) of input without a byte order mark, such as `windows-1252`. Default: UTF-8.
+    /// The [encoding](../reference/files.md#long-lines-and-encodings) of input without a byte order mark, such as `windows-1252`. Default: UTF-8.
     pub encoding: Option<String>,
     /// Maximum line length, from `128KiB` to `64MiB`. Longer lines are truncated, marked and counted.
     #[serde(default = "longest")]

@@ -2,6 +2,17 @@
 //!
 //! Syslog has no acks, and a sender repeats nothing. So no message is refused: a long one is truncated, and one without a header
 //! is kept as text.
+//!
+//! * Structured data does not fit if it has over 64 parameters, or an element without any. Without a text, it becomes a line
+//!   of JSON.
+//! * A tag that ends in a container's id is Docker's: `ID`, `NAME/ID` or `IMAGE/NAME/ID`. It gives the container, and the
+//!   severity then only gives the stream.
+//! * rsyslog writes tabs, line breaks and colours as `#011`, `#012` and `#033`. They are restored in a message that has a
+//!   colour code, an indented line or columns.
+//! * On TCP, a message starts with its length, or ends with a line break or a zero byte. One that ends with a zero byte, as
+//!   those of Python's `SysLogHandler` do, may have several lines. A line without a header belongs to the sender of the
+//!   message before it.
+//! * A message without a time, or with one in the future, has the time of its arrival.
 
 use std::time::Duration;
 
@@ -34,33 +45,13 @@ pub const KIND: SourceKind = SourceKind {
     build,
 };
 
-/// Receives messages of RFC 3164 and RFC 5424, over UDP and TCP on one port:
-///
-/// ```console
-/// docker run --log-driver syslog --log-opt syslog-address=tcp://127.0.0.1:5514 --log-opt tag='{{.Name}}/{{.ID}}' IMAGE
-/// logger --server 127.0.0.1 --port 5514 --tag shop 'the till is open'
-/// ```
+/// Receives messages of RFC 3164 and RFC 5424, over UDP and TCP on one port. [Receiving logs](../reference/receiving.md) sets
+/// up the senders.
 ///
 /// The text after the header becomes the line, and the tag its `deployment`. The header gives the fields `syslog.host`,
-/// `syslog.appname`, `process.pid`, `syslog.msgid`, `syslog.facility` and `syslog.priority`, and each parameter of the structured
-/// data is a field too. If that has over 64 parameters, or an element without any, `syslog.structured_data` has its whole text.
-/// `syslog.peer` is the sender's address. `parse` takes the level from `severity` if the line has none. A
-/// message with structured data but no text becomes a line of JSON.
-///
-/// A tag that ends in a container's id is Docker's: `ID`, `NAME/ID` or `IMAGE/NAME/ID`. It gives the container, and the severity
-/// then only gives the stream. Docker splits a line at 16 KiB without a mark, so its parts stay apart.
-///
-/// rsyslog forwards only the first 32 bytes of a tag, so a longer name arrives cut, and a container's id may be incomplete. Its
-/// `template="RSYSLOG_SyslogProtocol23Format"` avoids that. mcpp restores the tabs, line breaks and colours that rsyslog writes as `#011`,
-/// `#012` and `#033`, in a message that has a colour code, an indented line or columns.
-///
-/// On TCP, a message starts with its length, or ends with a line break or a zero byte. One that ends with a zero byte, as those of
-/// Python's `SysLogHandler` do, may have several lines. A line without a header belongs to the
-/// sender of the message before it. A message without a time, or with one in the future, has the time of its arrival. At most
-/// 4,096 clients are served at once, or half the limit on open files; further ones wait.
-///
-/// Syslog has no acks, so a kill loses the events in flight. While sinks are slow, TCP senders wait, and the kernel drops
-/// datagrams. On Linux, mcpp counts those as a [loss](../operations.md#whether-data-flows).
+/// `syslog.appname`, `process.pid`, `syslog.msgid`, `syslog.facility`, `syslog.priority` and `severity`, and `syslog.peer` is
+/// the sender's address. Each parameter of the structured data is a field too. If they do not all fit,
+/// `syslog.structured_data` has the whole text. `parse` takes the level from `severity` if the line has none.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SyslogSettings {

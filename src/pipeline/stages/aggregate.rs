@@ -5,6 +5,18 @@
 //!   [`aggregator`](super::aggregator).
 //! * By default every event is in a result: that of its window, a correction of it, or one of [`saved_windows`].
 //! * The number of groups, the number of open windows and the state of each are bounded.
+//!
+//! An event without a timestamp is counted with the previous event of its partition, or at its read time if no event has one.
+//! With `late: drop` or `late.to`, an event of a tumbling window is late once its own partition has passed the window's end
+//! plus `lateness`, so that results do not depend on the speed of reading. `late.to` does not forward an event that an
+//! overlapping window still counts.
+//!
+//! A line dated over an hour ahead closes no window: the next three records of its partition must confirm the jump. The line
+//! itself is counted in the window of its timestamp. If that is more than a day ahead of the wall clock, it is emitted at
+//! once, like a late event.
+//!
+//! A sink that is only renamed continues its open windows. If the stage or its sink is removed, their results wait in the
+//! checkpoint until a sink of that name has the stage again, and each start says so.
 
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value as Json, json};

@@ -21,7 +21,7 @@ pub const KIND: StageKind = StageKind {
     build,
 };
 
-/// Replaces the dots in the names of fields, of labels and of the members of objects, for example `dedot: {}`. An index
+/// Replaces the dots in the names of fields, of labels and of the members of objects. An index
 /// then accepts both `app` and `app.kubernetes.io/name`. The names of [built-in fields](fields.md) do not change, and
 /// a name that is taken gets `_` appended.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]

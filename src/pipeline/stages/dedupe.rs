@@ -22,7 +22,7 @@ pub const KIND: StageKind = StageKind {
     build,
 };
 
-/// Drops duplicates of recent events, for example `dedupe: { by: [level, message], within: 5m }`.
+/// Drops duplicates of recent events.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DedupeSettings {

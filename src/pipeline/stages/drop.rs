@@ -24,7 +24,7 @@ pub const KIND: StageKind = StageKind {
     build,
 };
 
-/// Removes fields, for example `drop: [request_id, user.email]`. A name is a [path](../concepts/fields.md): it covers
+/// Removes fields. A name is a [path](../concepts/fields.md): it covers
 /// everything below it, and `*` stands for any one part.
 /// A parsed field also leaves `message` and `raw`. Dropping the message, or the key that `parse` has read it from, empties it.
 /// To remove a key that `parse` has read as the time or level, name `timestamp` or `level`; some sinks always write a time.

@@ -36,7 +36,7 @@ pub const KIND: StageKind = StageKind {
     build,
 };
 
-/// Adds fields, for example `enrich: { host: true, fields: { environment: production } }`.
+/// Adds constant fields, facts about the host or the container, or the columns of a lookup file.
 ///
 /// A `lookup` file is CSV with a header row (separated by commas, semicolons or tabs), a JSON array of objects, a JSON
 /// object of objects by key, or NDJSON. It must be under 4 GiB, and takes its size plus 12 bytes per row in memory.

@@ -36,7 +36,7 @@ pub const KIND: StageKind = StageKind {
     build,
 };
 
-/// Keeps the events that match a condition or a pattern. Example: `filter: level >= WARN`.
+/// Keeps the events that match a condition or a pattern.
 #[derive(Deserialize, JsonSchema, Debug)]
 #[serde(untagged)]
 pub enum FilterSettings {

@@ -29,9 +29,9 @@ pub const KIND: StageKind = StageKind {
     build,
 };
 
-/// Keeps only the named fields, for example `keep: [level, deployment, tool.name]`. `timestamp`, `message` and `stream`
-/// are always kept; `drop` removes the first and the last. A name is a [path](../concepts/fields.md), as in `drop`. The
-/// other fields also leave `message` and `raw`, unless the list names one of these.
+/// Keeps only the named fields, and always `timestamp`, `message` and `stream`. Use `drop` to remove the time or the stream.
+/// A name is a [path](../concepts/fields.md). The other fields also leave `message` and `raw`, unless the list names one of
+/// these two.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 pub struct KeepSettings(FieldNames);
 

@@ -29,8 +29,8 @@ pub const KIND: StageKind = StageKind {
     build,
 };
 
-/// Keeps the events within a time range, for example `period: { since: 2026-01-27T16:00Z, until: 2026-01-27T17:30Z }`.
-/// An event without a time inherits that of the previous event in the same container or file.
+/// Keeps the events within a time range. An event without a time inherits that of the previous event in the same container or
+/// file.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PeriodSettings {

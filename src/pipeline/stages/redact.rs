@@ -55,8 +55,8 @@ pub const KIND: StageKind = StageKind {
 };
 
 /// Overwrites secrets with `*`: the values of names such as `password`, the tokens of providers, credentials in addresses,
-/// and private keys. [Masking](../concepts/masking.md) shows what it finds. Put it after `parse`. For example
-/// `redact: { fields: [email], patterns: ["CUST-[0-9]+"] }`; `redact: {}` uses the defaults.
+/// and private keys. [Masking](../concepts/masking.md) shows what it finds. Put it after `parse`. `redact: {}` uses the
+/// defaults.
 #[derive(serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RedactSettings {

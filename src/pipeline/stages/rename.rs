@@ -34,8 +34,8 @@ pub const KIND: StageKind = StageKind {
     build,
 };
 
-/// Maps old names to new names, for example `rename: { msg: message, request_id: trace.id }`. Both are
-/// [paths](../concepts/fields.md): everything below the old name moves, and replaces what the new name held.
+/// Maps old names to new names. Both are [paths](../concepts/fields.md): everything below the old name moves, and replaces
+/// what the new name held.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 pub struct RenameSettings(BTreeMap<String, String>);
 

@@ -22,7 +22,7 @@ pub const KIND: StageKind = StageKind {
     build,
 };
 
-/// Keeps a fraction of the events, the same ones in every run, for example `sample: { rate: 0.1, by: request_id }`.
+/// Keeps a fraction of the events, the same ones in every run.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SampleSettings {

@@ -39,10 +39,9 @@ thread_local! {
     static SCRATCH: RefCell<(EvalScratch, Vec<u8>)> = RefCell::default();
 }
 
-/// Maps field names to [expressions](expressions.md#computed-values), for example
-/// `set: { status_class: floor(status / 100), team: labels.team ?? "unknown" }`. The new value of a parsed field also
-/// takes its place in `message` and `raw`. An expression that reads its own field and has no result removes that field;
-/// `?? NAME` keeps it.
+/// Sets each field to the value of an [expression](../reference/expressions.md#computed-values), from top to bottom. The new
+/// value of a parsed field also takes its place in `message` and `raw`. An expression that reads its own field and has no
+/// result removes that field; `?? NAME` keeps it.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 pub struct SetSettings(BTreeMap<String, SetValue>);
 

@@ -22,8 +22,7 @@ pub const KIND: StageKind = StageKind {
     build,
 };
 
-/// Passes at most `limit` events per key and interval, and drops the rest, for example
-/// `throttle: { key: [deployment, tool.name], limit: 100, per: 1m }`.
+/// Passes at most `limit` events per key and interval, and drops the rest.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ThrottleSettings {

@@ -4,6 +4,8 @@
 //! * The stage loses nothing: an event without elements, or beyond a limit, passes as it is. A query has no limits,
 //!   and gives no row for an event without elements.
 //! * An element's id depends only on its record's id and its place in the list.
+//!
+//! With two nested `unnest` stages, the `kafka` source may not recognise all events that are repeated after a kill.
 
 use std::sync::OnceLock;
 
@@ -43,8 +45,9 @@ const PART_BYTES: usize = 4 << 20;
 /// The fields that count a call. Only the first copy has them.
 const COUNTED: [Field; 4] = [Field::TOOL_CALL, Field::TOOL_ERROR, Field::TOOL_DURATION, Field::TOOL_END];
 
-/// Makes one event of each element of a list: `unnest: items as item`. Without `as`, the element is named like the last
-/// part of the field. See [One event per element](stages.md#one-event-per-element).
+/// Makes one event of each element of a list, each with its own stable id. Without `as`, the element is named like the last
+/// part of the field. Put it after `extract` and `redact`, which need the whole record. An event passes unchanged if its list
+/// is empty or missing. It also does, with a warning, if it has over 4,000 elements or its copies would exceed 16 MiB.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 pub struct UnnestSettings(String);
 

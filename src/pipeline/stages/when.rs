@@ -32,9 +32,8 @@ pub const KIND: StageKind = StageKind {
     build: filter::KIND.build,
 };
 
-/// Selects events by a condition; see [Conditional stages and routes](stages.md#conditional-stages-and-routes).
-/// As a stage, it has `stages` or `else` beside it, for example
-/// `when: level < INFO, stages: [ { sample: { rate: 0.1 } } ]`.
+/// Selects events by a condition. As a stage, it has `stages` or `else` beside it; see [Conditions and
+/// routes](../reference/shaping.md#conditions-and-routes).
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(untagged)]
 pub enum WhenSettings {

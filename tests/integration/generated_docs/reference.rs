@@ -7,8 +7,9 @@ use serde_json::{Map, Value, json};
 
 use mcpp::base::config::pipeline_file::{ComponentKind, RunOptions};
 use mcpp::base::sorting::IntoMap as _;
-use mcpp::pipeline::expr::functions::FUNCTIONS;
 use mcpp::pipeline::plan::build::kinds;
+
+use super::examples;
 
 /// Ends the sentence that introduces the table of a map.
 const HAS_SETTINGS: &str = "has these settings:";
@@ -143,35 +144,28 @@ fn prefix_refs(value: &mut Value, prefix: &str) {
     }
 }
 
-/// Renders the Markdown reference, as the name and the generated part of each page in `docs/`.
-pub fn pages() -> [(&'static str, String); 5] {
-    let (kinds, mut run, mut functions) = (kinds(), String::new(), String::new());
-    run.push_str(
-        "## Settings of the run\n\nThese settings belong at the top of the file, beside `sources`, `stages` and `sinks`.\n\n",
-    );
-    let options = schemars::schema_for!(RunOptions).to_value();
-    write_settings(&mut run, &options, &options, &[]);
-    write_functions(&mut functions);
-    let mut sinks = kinds_page("Sink", &kinds.sinks);
-    sinks.push_str("## Beside a sink's kind\n\n`stages:` lists stages that apply only to this sink.\n\n");
-    for key in &kinds.sink_options {
+/// The table of a map's settings, and those of its nested maps.
+pub fn settings_table(schema: &Value) -> String {
+    let mut out = String::new();
+    write_settings(&mut out, schema, schema, &[]);
+    out
+}
+
+/// The section about the keys that every sink takes beside its kind.
+pub fn sink_options(options: &[ComponentKind]) -> String {
+    let mut out =
+        String::from("## Beside a sink's kind\n\n`stages:` lists stages that apply only to this sink.\n\n");
+    for key in options {
         let schema = (key.schema)().to_value();
         let text = schema["description"].as_str().map_or_else(|| to_sentence(key.summary), one_line);
-        let _ = writeln!(sinks, "### `{}`\n\n{text}\n", key.name);
-        write_settings(&mut sinks, &schema, &schema, &[]);
+        let _ = writeln!(out, "### `{}`\n\n{text}\n", key.name);
+        out += &settings_table(&schema);
     }
-    let pages = [
-        ("pipeline.md", run),
-        ("expressions.md", functions),
-        ("sources.md", kinds_page("Source", &kinds.sources)),
-        ("stages.md", kinds_page("Stage", &kinds.stages)),
-        ("sinks.md", sinks),
-    ];
-    pages.map(|(name, text)| (name, text.trim_end().to_owned() + "\n"))
+    out
 }
 
 /// The table of some kinds, a section for each, and once the nested settings that several of them have.
-fn kinds_page(category: &str, kinds: &[ComponentKind]) -> String {
+pub fn kind_sections(category: &str, kinds: &[ComponentKind]) -> String {
     let mut out = String::from(
         "## Kinds\n\nA setting without a default is off or unset.\n\n| kind | what it does |\n| --- | --- |\n",
     );
@@ -202,31 +196,10 @@ fn kinds_page(category: &str, kinds: &[ComponentKind]) -> String {
     out
 }
 
-fn write_functions(out: &mut String) {
-    out.push_str(
-        "## Functions\n\n| function | what it does | example | result as JSON |\n| --- | --- | --- | --- |\n",
-    );
-    for function in FUNCTIONS {
-        let (example, result) = function.example;
-        let _ =
-            writeln!(out, "| `{}` | {} | `{example}` | `{result}` |", function.signature(), function.summary);
-    }
-}
-
-/// The example of a kind of `sources` or `sinks`.
-pub fn example(section: &str, kind: &str) -> &'static str {
-    let heading = format!("{section} {kind}\n");
-    let found = include_str!("examples.txt").split("--- ").find_map(|entry| entry.strip_prefix(&heading));
-    found.unwrap_or_else(|| panic!("add `--- {section} {kind}` to examples.txt"))
-}
-
 fn write_kind(out: &mut String, category: &str, kind: &ComponentKind, shared: &[&String]) {
     let _ = writeln!(out, "## {category} `{}`\n", kind.name);
-    // A stage's description starts with its example.
-    if category != "Stage" {
-        let _ =
-            writeln!(out, "```yaml\n{}```\n", example(&format!("{}s", category.to_lowercase()), kind.name));
-    }
+    out.push_str(&examples::render(&format!("{}s", category.to_lowercase()), kind.name));
+
     let schema = (kind.schema)().to_value();
     match schema["description"].as_str() {
         Some(text) => {

@@ -37,7 +37,7 @@ pub struct PodMetadataSettings {
     pub node: Option<String>,
     /// The kubeconfig file. Defaults to `KUBECONFIG`, then `~/.kube/config`, then the pod's service account.
     pub kubeconfig: Option<PathBuf>,
-    /// Read only [MCP workloads](kubernetes.md#workloads).
+    /// Read only [MCP workloads](../reference/kubernetes.md#workloads).
     #[serde(default)]
     pub servers_only: bool,
     /// Wait for the pod's metadata before reading its log. Otherwise mcpp waits five seconds, unless `labels` or

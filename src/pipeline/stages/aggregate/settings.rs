@@ -24,32 +24,18 @@ const MAX_WINDOW: Nanos = 3650 * DAY;
 /// Maximum number of windows that one event can belong to.
 const MAX_OVERLAP: i64 = 1_440;
 
-/// Aggregates events into one event per time window and group, for example
-/// `aggregate: { window: 1m, by: [deployment, tool.name], fields: { calls: count(tool.call), p95: p95(tool.duration) } }`.
+/// Aggregates events into one event per time window and group. Put it in the `stages:` of a sink. In each result, `timestamp`
+/// is the start of the window, `window.end` its end, and `message` a summary. If a value is not exact, `window.estimates`
+/// lists its name.
 ///
-/// Put it in the `stages:` of a sink. Later stages and the sink receive the emitted events. Their `timestamp` is the
-/// start of the window, `window.end` is its end, `event.kind` is `window`, and `message` is a one-line summary. If
-/// a result is not exact, `window.estimates` lists its name.
+/// Windows follow the events' own times, so reading the logs again gives the same numbers. They survive restarts, and each
+/// event is counted once. A window closes once everything before its end has been read. A run with `--once` closes all
+/// windows or, with a data directory, those that have ended by the clock.
 ///
-/// Windows use event time, so re-reading logs gives the same numbers. They survive restarts, and
-/// each event is counted once. An event without a timestamp is counted with the previous event of the same container or
-/// file, or at its read time if no event has a timestamp. A window closes once everything before its end has been read.
+/// An event that arrives after its window has closed is counted in a second result for that window, which has `late: true`.
+/// Add the two for the window's total, or choose another policy with `late`.
 ///
-/// A late event, whose window has closed, is counted in a further event for that window with `late: true`, which has only the
-/// events that were missed. Add the two for the window's total. A run with `--once` closes all windows or, with a data
-/// directory, those that have ended by the wall clock.
-///
-/// With `late: drop` or `late.to`, an event of a tumbling window is late once its own container or file has passed the window's end
-/// plus `lateness`, so that results do not depend on the speed of reading. `late.to` does not forward an event that an overlapping
-/// window still counts.
-///
-/// Changing `window`, `every`, `session`, `by` or the functions emits the open windows with what they have counted, and their
-/// old fields. A sink that is only renamed continues them. If the stage or its sink is removed, their results wait in the
-/// checkpoint until a sink of that name has the stage again, and each start says so.
-///
-/// A line dated over an hour ahead closes no window: the next three records of the container or file must confirm the jump.
-/// The line itself is counted in the window of its timestamp. If that is more than a day ahead of the wall clock, it is
-/// emitted at once, like a late event.
+/// If you change the windows, groups or functions, mcpp emits the open windows with what they have counted.
 ///
 /// | function | gives |
 /// |---|---|

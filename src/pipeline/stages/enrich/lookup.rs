@@ -24,7 +24,7 @@ const FORMATS: &str = r#"write CSV with a header row, or JSON such as {"KEY": {"
 pub struct TableSettings {
     /// Path relative to the pipeline file's directory.
     file: String,
-    /// The [encoding](inputs.md#encodings) of a file without a byte order mark, such as `windows-1252`. Default: UTF-8.
+    /// The [encoding](../reference/files.md#long-lines-and-encodings) of a file without a byte order mark, such as `windows-1252`. Default: UTF-8.
     #[serde(default)]
     encoding: Option<String>,
     /// The field of the event to look up, for example `deployment`.

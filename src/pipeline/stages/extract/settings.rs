@@ -8,7 +8,7 @@ use super::custom_rule::{RuleSettings, compile_rules};
 use crate::base::config::{Diags, Settings};
 use crate::pipeline::stages::Stage;
 
-/// Finds [tool calls](tool-calls.md), their errors and durations in MCP server logs. Write `extract: tools`, or add
+/// Finds [tool calls](../reference/tool-calls.md), their errors and durations in MCP server logs. Write `extract: tools`, or add
 /// rules for custom log lines.
 #[derive(Deserialize, JsonSchema, Debug)]
 #[serde(untagged)]

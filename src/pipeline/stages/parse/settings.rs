@@ -14,9 +14,8 @@ use crate::base::config::{Diags, Settings};
 use crate::base::event::envelope::EnvelopeFields;
 use crate::pipeline::grammar::formats::pairs::PairSyntax;
 
-/// Joins the lines of a record (stack traces, wrapped and indented lines, PEM keys) and extracts its time, level,
-/// logger, message and fields. Write a format name (`parse: auto`) or a map, for example
-/// `parse: { regex: '(?P<client>\S+) (?P<status:int>\d+)', timezone: Europe/Berlin }`.
+/// Joins the lines of a record, such as a stack trace, and extracts its time, level, logger, message and fields. [Log
+/// formats](../reference/log-formats.md) lists what `auto` detects, and shows how to describe a format of your own.
 ///
 /// In a `regex`, groups called `timestamp`, `level`, `message` and `logger` set those fields. A group's type follows
 /// its name: text (default), int, float, bool, duration, bytes, time or level. A duration needs a unit, either in the
@@ -48,16 +47,16 @@ pub struct ParseOptions {
     /// placeholder captures the rest. A time is taken whole, also one with blanks.
     pub pattern: Option<String>,
     /// A grok pattern such as `%{IP:peer} %{INT:size:int}`, or a list of which the first match counts; see
-    /// [Grok](stages.md#grok).
+    /// [Grok](../reference/log-formats.md#grok).
     pub grok: Option<GrokPatterns>,
     /// Further patterns for `grok`, by name: `{ ORDER: "ORD-[0-9]+" }`.
     pub grok_definitions: Option<BTreeMap<String, String>>,
     /// Read each line as a row of CSV with these columns: `[timestamp, level, "status:int", _, message]`. A map also
-    /// sets the separator; see [CSV](stages.md#csv). It changes the default of `multiline` to `off`.
+    /// sets the separator; see [CSV](../reference/log-formats.md#csv-and-pairs). It changes the default of `multiline` to `off`.
     pub csv: Option<CsvSettings>,
-    /// Read keys and values with these separators: `{ separator: "|", assign: ":" }`; see [Pairs](stages.md#pairs).
+    /// Read keys and values with these separators: `{ separator: "|", assign: ":" }`; see [Pairs](../reference/log-formats.md#csv-and-pairs).
     pub pairs: Option<PairOptions>,
-    /// Parse the text of this field instead of the record; see [Parsing one field](#parsing-one-field).
+    /// Parse the text of this field instead of the record; see [Parsing one field](../reference/log-formats.md#parsing-one-field).
     pub field: Option<String>,
     /// With `field`: store the result as one object under this name, or with `record` as the record's own fields.
     /// Default: merge it into the event, including time, level and message.

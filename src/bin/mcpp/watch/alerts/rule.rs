@@ -15,7 +15,7 @@ use mcpp::pipeline::expr::{self, Expr};
 
 /// The labels that Prometheus gives the series of a scrape target.
 const TARGET_LABELS: [&str; 2] = ["job", "instance"];
-const FOREIGN_HELP: &str = "leave this rule to Prometheus; docs/reference/metrics.md lists mcpp's metrics";
+const FOREIGN_HELP: &str = "leave this rule to Prometheus; docs/tables/metrics.md lists mcpp's metrics";
 
 /// A rule from an alerts file.
 #[derive(Clone, Debug)]
@@ -249,7 +249,7 @@ fn build_query(
                 diags.warning(range, format!("{message}, so the rule is skipped"), "not available to rules", help);
                 continue;
             }
-            None => "docs/reference/metrics.md lists the metrics; a pipeline's `alerts:` can also use those of its `metrics` stages; \
+            None => "docs/tables/metrics.md lists the metrics; a pipeline's `alerts:` can also use those of its `metrics` stages; \
                      to count events, write a `logs:` rule".to_owned(),
         };
         diags.error(range, message, "not available to rules", Some(help));

@@ -161,7 +161,7 @@ pub struct AuthSettings {
     pub api_key: Option<MaskedText>,
     /// Send the bare API key in this header instead, such as `X-Api-Key`.
     pub header: Option<String>,
-    /// Sign requests for AWS; see [Signing in](sinks.md#signing-in).
+    /// Sign requests for AWS; see [Signing in](../reference/destinations.md#aws).
     pub aws: Option<AwsSettings>,
     /// Get bearer tokens from an OAuth 2.0 server, and renew them before they expire.
     pub oauth2: Option<OAuth2Settings>,
