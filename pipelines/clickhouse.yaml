@@ -30,6 +30,7 @@ sinks:
       format: ndjson
       compression: zstd
       body:
+        # The table does not merge a line without a time that a client sends to mcpp twice.
         time: "{timestamp}"
         id: "{id}"
         deployment: "{deployment}"

@@ -3,6 +3,8 @@
 //! * A log rotates, unless its driver is known not to. For every driver that it cannot read back, Docker keeps a cache with the
 //!   driver `local`.
 //! * Docker copies the daemon's log options into a container when it creates it, so the container's options are complete.
+//!
+//! To cover a downtime of mcpp, a log needs bytes per second × seconds ÷ `max-size` + 2 files.
 
 use super::parse_size;
 

@@ -7,6 +7,9 @@
 //! * A request is never sent twice, and a redirect is never followed.
 //!
 //! hyper and its connection pool do the forwarding. Clients may use HTTP/1 or HTTP/2; the upstream gets HTTP/1.1.
+//!
+//! A request may have 100 headers of 32 KiB in all. It takes about 40 KiB of memory, plus up to 256 KiB while a message is
+//! checked.
 
 mod bodies;
 mod connector;

@@ -201,6 +201,7 @@ pub(super) fn redact<'a>(
                 .into_bytes();
         }
 
+        // The record is not parsed, so the `fields` of `redact` select nothing, and their values stay readable.
         let maskers = planned.stage.concealing(Concealment::MasksText);
         let redact = || maskers.iter().for_each(|stage| stage.apply(&mut batch));
         if catch_unwind(AssertUnwindSafe(redact)).is_err() {

@@ -6,6 +6,8 @@
 //! * Only earlier records decide, so a record's level does not depend on batch boundaries.
 //! * A decision is final, and is saved with the state of `parse`.
 //! * Without a decision for syslog, each number gets its likeliest level, and a reading command calls that a guess.
+//!
+//! A condition selects the digit 2 as it was written with `record.level == 2`, despite the warning about that comparison.
 
 use serde::{Deserialize, Serialize};
 

@@ -6,9 +6,6 @@
 //!   ([`reduced_document`]); if that is rejected too, it becomes a dead letter.
 //! * Rejections not caused by the document (permissions, full disk, closed index, shard limit) are retried until they
 //!   clear.
-//!
-//! With `format: beats`, the template maps text as keywords, like Filebeat's. Any other template then takes precedence, and a
-//! missing permission is only a warning.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

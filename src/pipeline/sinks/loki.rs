@@ -8,10 +8,7 @@
 //!
 //! Entries have no sequence numbers: Loki stores two events with the same stream, time and line as one.
 //!
-//! Loki before version 3, or with a schema before v13, accepts no structured metadata; later versions accept 128 pairs or 64
-//! KB per entry. Excess fields are appended as `name=value` for `| logfmt`, or to a JSON object as members for `| json`. A
-//! name that is taken gets the prefix `record_`, and one without ASCII letters or digits becomes its code points (`用户` is
-//! `u7528_u6237`).
+//! Loki before version 3, or with a schema before v13, accepts no structured metadata.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

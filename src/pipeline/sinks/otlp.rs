@@ -3,12 +3,6 @@
 //! * HTTP and gRPC carry the same request: resources, scopes and records, named as in `docs/tables/fields.md`. [`trace_span`]
 //!   maps calls to spans.
 //! * A record resent after a failure may arrive twice; `log.record.uid` identifies the duplicates.
-//!
-//! Errors that OTLP defines as retryable, and any 5xx, are retried, honouring `Retry-After` or `RetryInfo`. A rejected
-//! request is halved to find the record at fault. A partial success must not be retried.
-//!
-//! A span ends at the time of the call's end line and starts one duration earlier. A call without a duration gets a
-//! zero-length span, and one without a time gets none. In mcpp's own exports, every record with a duration becomes a span.
 
 use std::collections::BTreeMap;
 

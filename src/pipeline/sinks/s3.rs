@@ -5,6 +5,9 @@
 //! * An object's [name](object_name) depends only on its events, so a retry replaces the first copy.
 //!
 //! `read/s3.rs` reads an archive back.
+//!
+//! Without a spool, the clients of a network source wait until their object is stored, so `delivery.linger` must be below the
+//! source's `timeout`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

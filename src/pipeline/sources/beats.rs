@@ -9,8 +9,7 @@
 //!
 //! An event without a message, or one that the Beat has decoded and that has a level, becomes a line of JSON. A Beat may send
 //! 16 windows ahead, and each waits for the sinks' `delivery.linger`. Lines are joined only within a window or a part of one.
-//! A window of a file's lines that is sent again unchanged has the same ids; a restarted Beat may divide them differently,
-//! and they then get new ones.
+//! A restarted Beat may divide its lines into other windows, and they then get new ids.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};

@@ -13,6 +13,9 @@
 //!
 //! With acks, lines are joined only within a chunk, and the parts of a split line are acked before the last one arrives. When
 //! mcpp ends, it resets its connections, so that a sender without acks repeats its next line.
+//!
+//! Docker's `fluentd-request-ack` needs `fluentd-async`, or else the driver mixes up the acks of the two streams and repeats
+//! lines.
 
 use std::time::Duration;
 

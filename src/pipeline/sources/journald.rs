@@ -3,9 +3,7 @@
 //! The journal is one partition, and the [`decoder`] selects its entries. So the [`cursor`] stays recent even if the selected units
 //! are quiet, and a changed selection keeps it.
 //!
-//! For a container, `PRIORITY` gives the stream instead of `severity`. Lines that the container engine or journald has split
-//! are joined, an entry without text becomes a line of JSON, and mcpp's own output is skipped. A first run reports no hole
-//! among the entries that it finds.
+//! For a container, `PRIORITY` gives the stream instead of `severity`. The source skips mcpp's own output.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -6,6 +6,9 @@
 //!
 //! [`consumer`] reads and handles rebalances; [`record_codec`] turns records into rows; [`connection`] reports
 //! outages.
+//!
+//! A killed member's partitions move after librdkafka's `session.timeout.ms`, or with `group.protocol: consumer` after the
+//! broker's timeout.
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -7,10 +7,10 @@
 //! body, which it reads through [`wire`], to lines, and [`decoder`] decodes them.
 //!
 //! `extract: tools` counts each `tools/call` span that is neither a client's nor inside another one of its service. Log
-//! records with a span id count nothing, and those from the sink `otlp` keep their ids and counts. A repeated request has the
-//! same event ids and counts nothing, unless mcpp has restarted or received over 28,000 spans since. A span whose parent may
-//! be in the same process waits up to 30 seconds for that parent, and then counts as an event with `event.kind: tool_call`. A
-//! kill loses the counts of waiting spans.
+//! records with a span id count nothing, and those from the sink `otlp` keep their ids and counts. A repeated request counts
+//! nothing, unless mcpp has restarted or received over 28,000 spans since. A span whose parent may be in the same process
+//! waits up to 30 seconds for that parent, and then counts as an event with `event.kind: tool_call`. A kill loses the counts
+//! of waiting spans.
 
 use std::borrow::Cow;
 use std::sync::Arc;

@@ -7,11 +7,8 @@
 //!   of JSON.
 //! * A tag that ends in a container's id is Docker's: `ID`, `NAME/ID` or `IMAGE/NAME/ID`. It gives the container, and the
 //!   severity then only gives the stream.
-//! * rsyslog writes tabs, line breaks and colours as `#011`, `#012` and `#033`. They are restored in a message that has a
-//!   colour code, an indented line or columns.
 //! * On TCP, a message starts with its length, or ends with a line break or a zero byte. One that ends with a zero byte, as
-//!   those of Python's `SysLogHandler` do, may have several lines. A line without a header belongs to the sender of the
-//!   message before it.
+//!   those of Python's `SysLogHandler` do, may have several lines.
 //! * A message without a time, or with one in the future, has the time of its arrival.
 
 use std::time::Duration;

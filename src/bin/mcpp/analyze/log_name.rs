@@ -1,4 +1,6 @@
 //! The name under which the records of a log count if they name no server.
+//!
+//! Reports count `shop.log` and `shop.2026-05-03.log` as one server, and the field `@file` tells them apart.
 
 use std::sync::LazyLock;
 

@@ -361,6 +361,7 @@ impl Observations {
                 .map(|text| format!("throttled in {text} of this run, including its start")),
             high.as_ref().map(|high| high.evidence.clone()),
         ];
+        // The advice names `--cpus`. A container with `--cpu-quota` or `--cpuset-cpus` needs that flag raised instead.
         let advice = match limit.filter(|cpus| host.is_none_or(|host| *cpus < host)) {
             Some(cpus) => self.update_command(
                 one,

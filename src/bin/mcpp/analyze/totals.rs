@@ -3,6 +3,8 @@
 //! * Every value is a sum, a minimum or a maximum, so the order of batches has no effect, unless errors are folded. Only the
 //!   evidence for causes and the starts in a client's log follow the order of their log.
 //! * All series share one bucket length: the shortest that keeps them within their limits.
+//!
+//! After errors are folded, the totals stay exact, but a group may lack its first errors.
 
 use std::collections::BTreeMap;
 use std::hash::BuildHasher;

@@ -137,6 +137,7 @@ impl Upstream {
         let is_local = matches!(host, "host.docker.internal" | "host.containers.internal")
             || is_loopback(host)
             || parse_address(host).map_or(!host.contains('.'), |ip| ip.is_unspecified());
+        // The matcher reads `HTTP_PROXY`, `HTTPS_PROXY`, `ALL_PROXY` and `NO_PROXY`.
         let found = Matcher::from_env().intercept(&self.uri(PathAndQuery::from_static("/")));
         found.filter(|proxy| !is_local && proxy.uri().scheme() == Some(&Scheme::HTTP))
     }

@@ -110,6 +110,7 @@ impl Supervisor<'_> {
         failpoint::point("lanes-done");
         self.steps.end_input(&self.shared);
         self.shared.sinks.iter().for_each(|sink| sink.close());
+        // A blocked write, as on a hung mount, holds up this loop beyond `shutdown`.
         while self.sinks > 0 {
             match self.reported.recv_timeout(TICK) {
                 Ok(ThreadReport::Sink(at, ended)) => self.sink_ended(at, ended),

@@ -2,6 +2,8 @@
 //!
 //! * Values of fields such as `{deployment}` are lowercased, and invalid characters become `-`.
 //! * An event gets the same name every time it is read.
+//!
+//! A name with `agent.version` is the exception: an event that is resent after an upgrade reaches a second index.
 
 use crate::base::config::variables::TemplateText;
 use crate::base::event::{Event, NO_TIME, Nanos};

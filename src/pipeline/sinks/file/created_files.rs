@@ -2,6 +2,9 @@
 //!
 //! * Each line is a path below the folder, as a JSON string. A damaged line is skipped, so its file is kept.
 //! * A line is written before its file is created.
+//!
+//! The record has only names, so a file that replaces one of the sink's counts as its own. A changed path gets a new record,
+//! and the sink leaves the old files alone.
 
 use std::collections::BTreeSet;
 use std::fs;

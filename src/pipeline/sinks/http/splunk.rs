@@ -2,6 +2,8 @@
 //!
 //! * `invalid-event-number` is documented as that event's index from 0, but counts from 1 for an incorrect index.
 //! * An unknown code or an impossible number proves nothing, so the request is split like any other rejected one.
+//!
+//! After such a split, Splunk may store the events before the invalid one twice.
 
 use reqwest::header::SERVER;
 

@@ -544,6 +544,7 @@ impl GroupMember {
         for copy in [found.history, saved_history].into_iter().chain(self.released.remove(part)) {
             history.merge(&if committed.is_none() || copy.exceeds(high) { copy.rewound() } else { copy });
         }
+        // A recreated topic that has already grown past the old offset is not read from its start.
         let group = committed.map(|group| if group > high { low } else { group });
         if group != committed {
             tracing::warn!(source = "kafka", partition = %name, offset = committed, end = high, "the group's offset is past the end of a recreated or truncated topic; reading from the start");

@@ -4,6 +4,8 @@
 //! * Only the lines that mcpp has exported are indexed, because each is a record that depends on no other.
 //! * The `file` sink puts the index into the file; see [`members`]. For other files it is in the [`cache`].
 //! * One block's entry is in memory at a time.
+//!
+//! A search does not read the blocks that it skips, so it does not notice damage within them.
 
 mod cache;
 mod filter;

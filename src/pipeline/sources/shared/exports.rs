@@ -6,7 +6,8 @@
 //! * Each record becomes a line of JSON that names its form. `parse` [unwraps](super::envelope) it like a shipper's.
 //! * Exports are often newest first or ordered by stream, so `conversion` sorts them, through temporary files.
 //!
-//! Pipelines do not sort: a sorted copy has no position to resume at.
+//! Pipelines do not sort: a sorted copy has no position to resume at. They also need one record on each line, so the
+//! Collector's files and CloudWatch's subscriptions, which have several, can be followed only through `mcpp logs -`.
 
 mod conversion;
 mod documents;

@@ -5,6 +5,8 @@
 //! * A name in backticks is *literal*: it means the one value that an expression would read.
 //!
 //! `docs/concepts/fields.md` explains the model.
+//!
+//! A container's label needs its full name, or a wildcard such as `labels.com.docker.*`.
 
 use super::record_fields;
 use crate::base::event::envelope::JOINED_ROWS;

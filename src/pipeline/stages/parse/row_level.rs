@@ -66,6 +66,7 @@ pub(super) fn prefer_lines(batch: &mut Batch, first: usize) {
         // The mark may be meant for a later record that has no level.
         let level =
             later_levels(text).into_iter().map(|later| later.unwrap_or(Level::Error)).chain([stated]).max();
+        // A field such as `stack` shows a real error, so the row keeps its level.
         if level == row.level || has_error_field(batch, row) {
             continue;
         }

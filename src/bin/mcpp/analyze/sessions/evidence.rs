@@ -1,4 +1,6 @@
 //! Finds the server's lines, and its other calls, from the start to the end of each failed call of a session.
+//!
+//! With `wrap --log`, the server's log must be an input too, and `--as` must give both logs one name.
 
 use std::cmp::Reverse;
 use std::ops::RangeInclusive;

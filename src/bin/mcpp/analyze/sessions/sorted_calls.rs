@@ -1,4 +1,6 @@
 //! Sorts calls by session and time, and walks through them.
+//!
+//! A call takes about 600 bytes in the temporary file.
 
 use std::io;
 

@@ -1,6 +1,7 @@
 //! `GET download`: all selected records, whole and in the order of the page, with `format=text` or `ndjson`.
 //!
 //! * The records are sorted in a temporary file and then streamed, so their number does not affect the memory.
+//!   A reverse proxy must wait for that sort.
 //! * A file that may lack records says so in its name, in its last lines, and in the header `Mcpp-Incomplete`.
 //! * A failure during the transfer breaks the response, so that the browser does not take a part for the file.
 //!

@@ -1,6 +1,8 @@
 //! The files of `mcpp dashboard FILE --web`. Each request reads them again, as `mcpp analyze` does.
 //!
 //! One read at the start, the *survey*, reports unreadable input, and finds out which parts later reads may skip.
+//!
+//! Recorded logs fire no alerts, and those in S3 are first copied into `TMPDIR`.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 

@@ -4,6 +4,9 @@
 //! * Secrets in the server's command are masked. Environment values are never used.
 //! * The proxy takes over the server's port if the change can move the server to another. Otherwise it listens beside
 //!   the server, and only published ports lead to it.
+//!
+//! Behind a proxy that has taken over the port, a health check must send a request: an open port shows only that the proxy
+//! runs.
 
 pub mod compose_override;
 mod pod_patch;

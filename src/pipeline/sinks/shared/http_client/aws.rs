@@ -2,6 +2,7 @@
 //!
 //! * The first source of credentials that is configured decides. If it fails, no later one is tried, because a pod would
 //!   otherwise act as its node.
+//! * A profile's own `role_arn` needs `source_profile` and a region in the profile, and always uses Amazon's token service.
 //! * The body is always signed, as OpenSearch requires.
 
 use futures_util::FutureExt as _;

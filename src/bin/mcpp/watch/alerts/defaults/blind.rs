@@ -1,4 +1,6 @@
 //! The default rule about mcpp itself.
+//!
+//! The label `node` or `pod` names a silent forwarder, and `receiver` a failing receiver.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,7 @@
 //! Versioned JSON files that are replaced atomically.
+//!
+//! If the data directory is lost, so is the history of alerts, and announced alerts resolve unless mcpp finds their problem
+//! again.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -93,6 +93,7 @@ impl Packing {
             Packing::Array | Packing::Wide => Box::new(stored),
             Packing::Gzip => Box::new(MultiGzDecoder::new(buffered(stored))),
             Packing::Bzip2 => Box::new(MultiBzDecoder::new(buffered(stored))),
+            // The decoder refuses a window above 128 MiB.
             Packing::Zstd => Box::new(MemoryLimit {
                 decoder: zstd::Decoder::with_buffer(buffered(stored))?,
                 error: "Frame requires too much memory for decoding",
