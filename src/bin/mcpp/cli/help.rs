@@ -20,21 +20,18 @@ const OTHER: &str = "Other";
 /// The commands that also read a cluster.
 const OBSERVERS: &str = "logs analyze query sessions mcp list status dashboard tools metrics monitor doctor analyze-performance benchmark list-deployments test";
 
+/// The commands besides `logs` that read its inputs.
+const READERS: &str = "analyze query sessions mcp doctor metrics test";
+
 /// The start of a help template.
 const INTRODUCTION: &str = "{about-with-newline}\n{usage-heading} {usage}\n\n";
 
 /// The headings in their order: the commands that have one (all if none are named), its title, and its flags. A flag
 /// stands under the first heading that names it.
-const HEADINGS: [(&str, &str, &str); 21] = [
+const HEADINGS: [(&str, &str, &str); 25] = [
     ("logs", "Selection", "all label project"),
-    ("logs", "Input", "follow since until tail file desktop"),
-    (
-        "logs analyze query sessions mcp doctor metrics test",
-        "Input",
-        "file follow since until tail events as timezone date-order encoding no-unwrap message-field time-field level-field \
-         server-field threads strict",
-    ),
-    ("analyze query sessions mcp doctor metrics test", "Input", "desktop where redact"),
+    ("logs", "Input", "follow since until tail file desktop events"),
+    (READERS, "Input", "since until where file desktop utc zone redact"),
     (
         "logs",
         "Filters",
@@ -51,13 +48,9 @@ const HEADINGS: [(&str, &str, &str); 21] = [
     ("deploy", "Port and limits", "port host memory cpu optimize data-dir"),
     ("deploy", "Groups", "strategy instances canary ha-config watch reset drain force"),
     ("dashboard", "Browser", "web allow allow-host insecure"),
-    (
-        "dashboard",
-        "Files",
-        "file desktop since until as timezone date-order encoding no-unwrap no-seek message-field time-field level-field server-field",
-    ),
     ("stop start restart", "Selection", "template"),
     ("", "Selection", "all label project"),
+    ("dashboard", "Files", "file desktop since until"),
     (
         OBSERVERS,
         "Backend",
@@ -70,7 +63,16 @@ const HEADINGS: [(&str, &str, &str); 21] = [
         "cpu-warning memory-warning sustained restarts-critical restart-window tool-errors-warning",
     ),
     ("status", "Health", "tool-window probes-critical probe-window"),
-    ("logs", "Tuning", "no-seek read retry-for reorder"),
+    (
+        "",
+        "Parsing",
+        "timezone date-order encoding no-unwrap message-field time-field level-field server-field",
+    ),
+    ("logs dashboard", "Parsing", "as"),
+    (READERS, "Parsing", "as"),
+    ("logs", "Tuning", "strict read retry-for reorder"),
+    ("", "Tuning", "no-seek threads"),
+    (READERS, "General", "quiet"),
     ("", "General", "log rules"),
 ];
 
@@ -123,7 +125,6 @@ pub(super) fn lay_out(root: Command) -> Command {
         .help_template(format!(
             "{INTRODUCTION}{{before-help}}{style}Options:{style:#}\n{{options}}{{after-help}}"
         ))
-        .mut_args(|arg| arg.help_heading(None))
 }
 
 fn lists(words: &str, word: &str) -> bool {
