@@ -94,7 +94,7 @@ const HIGH_CARDINALITY_FIELDS: [Field; 6] =
 /// old or too long, becomes a dead letter with Loki's reason. Loki stores identical lines with the same labels and time once.
 ///
 /// Fields become structured metadata, with `_` for the characters that Loki forbids in a name. If Loki does not accept them,
-/// as before version 3 or beyond 128 fields, mcpp appends them to the line instead.
+/// as before version 3 or beyond 128 fields, mcpp appends them to the line instead, unless that is `raw`.
 #[derive(Clone, Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LokiSettings {
