@@ -163,6 +163,25 @@ fn no_call_reaches_a_secret_or_anything_that_the_user_has_not_named() {
 }
 
 #[test]
+fn a_period_that_starts_inside_a_private_key_shows_none_of_it() {
+    let (dir, key) = (test_dir(), include_str!("../../fixtures/tls/server-key.pem"));
+    // Each line is an object of its own, a second after the last.
+    let stamped = key.lines().enumerate().map(|(second, line)| {
+        let time = format!("2026-03-10T02:00:{second:02}Z");
+        format!("{}\n", json!({ "log": format!("{line}\n"), "stream": "stdout", "time": time }))
+    });
+    let after = json!({ "log": "INFO ready\n", "stream": "stdout", "time": "2026-03-10T02:05:00Z" });
+    let log = write_file(dir.path(), "shop.log", format!("{}{after}\n", String::from_iter(stamped)));
+
+    let mut client = Client::start(mcpp(["mcp", &log]));
+    let (_, data) = client.call("query", json!({ "query": "fields raw", "since": "2026-03-10T02:00:02Z" }));
+    assert!(data.contains("ready"), "{data}");
+    for line in key.lines().filter(|line| !line.starts_with("-----")) {
+        assert!(!data.contains(line), "{data}");
+    }
+}
+
+#[test]
 fn a_server_is_selected_by_its_whole_name_and_its_labels_are_masked() {
     let dir = test_dir();
     let line = |service: &str, number: u32| {
@@ -248,4 +267,29 @@ fn status_says_what_is_broken_since_when_and_why() {
             true
         ])
     );
+}
+
+#[test]
+#[ignore = "needs docker"]
+fn status_keeps_to_the_records_that_the_user_has_selected() {
+    let (engine, name) = (docker(), unique("pay"));
+    let server = engine.shell(&name, "echo 'INFO ready'; echo 'ERROR private cause'; exit 3").start();
+    assert_eq!(server.wait(), 3);
+
+    let mut client = Client::start(mcpp(["mcp", &name, "--host", engine.host(), "--where=level == INFO"]));
+    let (notes, data) = client.call("status", json!({}));
+    assert!(notes.contains("present state is unknown") && !data.contains("private cause"), "{notes} {data}");
+}
+
+#[test]
+#[ignore = "needs docker"]
+fn a_missing_server_reveals_no_other_container() {
+    let (engine, other, missing) = (docker(), unique("other"), unique("label"));
+    let _running = engine.shell(&other, "sleep 600").start();
+
+    let mut client = Client::start(mcpp(["mcp", "--label", &missing, "--host", engine.host()]));
+    for tool in ["status", "report", "search_logs", "sessions"] {
+        let result = client.ask("tools/call", json!({ "name": tool, "arguments": {} })).to_string();
+        assert!(!result.contains(&other), "{tool}: {result}");
+    }
 }
