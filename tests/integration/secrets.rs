@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 
 use crate::harness::mock_server::{HttpReply, MockServer};
-use crate::harness::{ProcessOutput, append, isolated, loki, mcpp, test_dir, write_file};
+use crate::harness::{ProcessOutput, append, isolated, loki, mcpp, test_dir, wait_until, write_file};
 
 const VALUES: [&str; 9] = [
     "plain1",
@@ -217,6 +217,32 @@ fn without_a_data_directory_a_dead_letter_in_the_log_holds_no_secret() {
         .output();
     assert_eq!(web.requests()[0].header("x-key"), Some(&*format!("{OLD} box")));
     assert!(done.stderr.contains("one") && !done.stderr.contains(OLD), "{}", done.stderr);
+}
+
+#[test]
+fn path_of_a_webhook_in_a_variable_reaches_no_message() {
+    const PATH: &str = "/api/webhook/my-private-alerts";
+    let dir = test_dir();
+    write_file(dir.path(), "in.log", "2026-03-10T10:00:00Z INFO one\n");
+    let pipeline =
+        "sources: { in: { file: { paths: [in.log] } } }\nsinks: { out: { http: { url: '${HOOK}' } } }\n";
+    let pipeline = write_file(dir.path(), "hook.yaml", pipeline);
+
+    for status in [308, 404, 503] {
+        // The server repeats the path in its body and in a redirect.
+        let web = MockServer::start(move |request| {
+            let location = ("Location", format!("https://example.com{}", request.path));
+            HttpReply::Full(status, vec![location], format!("Cannot POST {}", request.path).into_bytes())
+        });
+        let hook = format!("{}{PATH}", web.url());
+        let checked = mcpp(["check", "--connect", &pipeline]).env("HOOK", &hook).output();
+        let running = mcpp(["run", &pipeline]).env("HOOK", &hook).start();
+        wait_until("the warning", || running.stderr_so_far().contains(&status.to_string()));
+
+        let shown = format!("{}{}{}", checked.text(), checked.stderr, running.kill().stderr);
+        assert!(shown.contains(&format!("{}/***", web.url())) && !shown.contains("private"), "{shown}");
+        assert!(web.requests().iter().all(|request| request.path == PATH));
+    }
 }
 
 #[test]

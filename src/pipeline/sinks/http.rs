@@ -198,10 +198,21 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     }
 
     let url = pattern.as_constant().is_some().then_some(endpoint.url.clone());
+    // A webhook's path is its secret, even if it looks like words. So a variable with the whole address hides it.
+    let path = endpoint.url.path().trim_end_matches('/');
+    let written = given.text_at(&["url"], &settings.url);
+    let slash = path_start(&settings.url);
+    let is_path_secret = !path.is_empty() && written.is_value(slash);
+    if is_path_secret {
+        client.mask_secret(path);
+    }
+
     // If the path depends on the event, messages show only the host.
+    let origin = endpoint.url.origin().ascii_serialization();
     let display_url = match &url {
+        Some(_) if is_path_secret => format!("{origin}/***"),
         Some(url) => client.display_url(url),
-        None => endpoint.url.origin().ascii_serialization(),
+        None => origin,
     };
     let mut fields = Vec::new();
     let values = headers.iter().map(|header| &header.value);
