@@ -81,6 +81,23 @@ impl Expr {
         compares.iter().map(|compare| self.problem(compare)).collect()
     }
 
+    /// Covers the comparisons that [`Expr::check_missing`] trusts, although the lines of a plain file lack their field.
+    /// Returns the first such field, and the condition in which a missing one is unequal to every name.
+    pub fn with_container_fields(&self) -> Option<(Field, Expr)> {
+        let mut compares = Vec::new();
+        collect(&self.root, &mut compares);
+        compares.retain(|compare| is_negative(compare) && is_container_field(compare.subject.field));
+        let field = compares.first()?.subject.field;
+
+        let mut text = self.text.clone();
+        for compare in compares.iter().rev() {
+            let range = compare.subject.range.clone();
+            let with_default = format!("({} ?? \"\")", text.get(range.clone())?);
+            text.replace_range(range, &with_default);
+        }
+        Some((field, Expr::parse(text.as_str()).ok()?))
+    }
+
     /// The fields without which no event satisfies the condition.
     pub fn required(&self) -> Vec<Field> {
         required(&outcomes(&self.root, false)).collect()
@@ -111,15 +128,18 @@ impl Expr {
 
 /// Whether input events may lack the field. Fields that are never set are reported elsewhere.
 fn may_be_missing(name: &FieldRef, schema: &Schema) -> bool {
-    // Container output always has these fields.
-    let is_container_field = matches!(name.field, Field::DEPLOYMENT | Field::CONTAINER | Field::STREAM);
-    if is_container_field || schema.required().contains(&name.field) {
+    if is_container_field(name.field) || schema.required().contains(&name.field) {
         return false;
     }
     match schema.get(name.field) {
         Some(found) => found.presence == Presence::Maybe,
         None => schema.open && name.field.known().is_none() && schema.removed_by(&name.text).is_none(),
     }
+}
+
+/// Whether a container's output always has the field.
+fn is_container_field(field: Field) -> bool {
+    matches!(field, Field::DEPLOYMENT | Field::CONTAINER | Field::STREAM)
 }
 
 fn is_negative(compare: &FieldComparison<'_>) -> bool {

@@ -3,6 +3,7 @@
 //!
 //! * Every selected record counts, because the first one with a similar name may come late.
 //! * A field that is merely absent is no obstacle: a log without errors has no `error.message`.
+//! * The exception is an exemption such as `deployment != "db"`, which is false for a record without a deployment.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -26,6 +27,15 @@ const MAX_VARIANTS: usize = 64;
 pub(super) struct FieldWatch {
     names: Vec<WatchedName>,
     comparisons: Vec<WatchedComparison>,
+    exemption: Option<WatchedExemption>,
+}
+
+#[derive(Debug)]
+struct WatchedExemption {
+    field: Field,
+    /// The gate that exempts no record for lacking the field.
+    intended: Expr,
+    has_matched: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -52,7 +62,7 @@ struct WatchedComparison {
 
 impl FieldWatch {
     pub(super) fn new(gate: &Expr) -> FieldWatch {
-        let mut watch = FieldWatch::default();
+        let mut watch = FieldWatch { exemption: WatchedExemption::new(gate), ..FieldWatch::default() };
         let mut is_read = BTreeMap::new();
         for operation in gate.operations() {
             match operation.kind {
@@ -88,12 +98,38 @@ impl FieldWatch {
             }
         }
         self.comparisons.iter().for_each(|watched| watched.observe(batch));
+        if let Some(exemption) = &self.exemption {
+            exemption.observe(batch);
+        }
     }
 
     /// The reasons why the gate could not match, each with its remedy.
     pub(super) fn obstacles(&self) -> Vec<String> {
         let of_names = self.names.iter().filter_map(WatchedName::obstacle);
-        of_names.chain(self.comparisons.iter().filter_map(WatchedComparison::obstacle)).collect()
+        let of_comparisons = self.comparisons.iter().filter_map(WatchedComparison::obstacle);
+        let of_exemption = self.exemption.as_ref().and_then(WatchedExemption::obstacle);
+        of_names.chain(of_comparisons).chain(of_exemption).collect()
+    }
+}
+
+impl WatchedExemption {
+    fn new(gate: &Expr) -> Option<WatchedExemption> {
+        let (field, intended) = gate.with_container_fields()?;
+        Some(WatchedExemption { field, intended, has_matched: AtomicBool::new(false) })
+    }
+
+    fn observe(&self, batch: &Batch) {
+        let mut scratch = EvalScratch::default();
+        if batch.alive().any(|at| self.intended.eval(batch, at, &mut scratch)) {
+            self.has_matched.store(true, Ordering::Relaxed);
+        }
+    }
+
+    fn obstacle(&self) -> Option<String> {
+        let name = self.field.name();
+        self.has_matched.load(Ordering::Relaxed).then(|| {
+            format!("a record would match, but has no `{name}`, which makes `!=` and `not in` false; write `not {name} == …`")
+        })
     }
 }
 
