@@ -2,6 +2,7 @@
 //!
 //! A wider definition can match earlier in a record or take text from its neighbour, and so change the fields of a
 //! record that already matches. The two editions are therefore separate, and a rule tries the base edition first.
+//! A pattern that matches everything thus also takes the records that an earlier one matches only in the later edition.
 //!
 //! The changes are adapted from `patterns/legacy` of <https://github.com/logstash-plugins/logstash-patterns-core> 4.3.1,
 //! copyright Elastic and contributors, under the Apache License 2.0. Those that rename a field or narrow a pattern are
