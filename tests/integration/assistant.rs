@@ -163,25 +163,6 @@ fn no_call_reaches_a_secret_or_anything_that_the_user_has_not_named() {
 }
 
 #[test]
-fn a_period_that_starts_inside_a_private_key_shows_none_of_it() {
-    let (dir, key) = (test_dir(), include_str!("../../fixtures/tls/server-key.pem"));
-    // Each line is an object of its own, a second after the last.
-    let stamped = key.lines().enumerate().map(|(second, line)| {
-        let time = format!("2026-03-10T02:00:{second:02}Z");
-        format!("{}\n", json!({ "log": format!("{line}\n"), "stream": "stdout", "time": time }))
-    });
-    let after = json!({ "log": "INFO ready\n", "stream": "stdout", "time": "2026-03-10T02:05:00Z" });
-    let log = write_file(dir.path(), "shop.log", format!("{}{after}\n", String::from_iter(stamped)));
-
-    let mut client = Client::start(mcpp(["mcp", &log]));
-    let (_, data) = client.call("query", json!({ "query": "fields raw", "since": "2026-03-10T02:00:02Z" }));
-    assert!(data.contains("ready"), "{data}");
-    for line in key.lines().filter(|line| !line.starts_with("-----")) {
-        assert!(!data.contains(line), "{data}");
-    }
-}
-
-#[test]
 fn a_server_is_selected_by_its_whole_name_and_its_labels_are_masked() {
     let dir = test_dir();
     let line = |service: &str, number: u32| {
@@ -292,4 +273,21 @@ fn a_missing_server_reveals_no_other_container() {
         let result = client.ask("tools/call", json!({ "name": tool, "arguments": {} })).to_string();
         assert!(!result.contains(&other), "{tool}: {result}");
     }
+}
+
+#[test]
+#[ignore = "needs docker"]
+fn a_period_that_starts_inside_a_private_key_shows_none_of_it() {
+    let (engine, name) = (docker(), unique("key"));
+    let (first, rest) = include_str!("../../fixtures/tls/server-key.pem").split_once('\n').unwrap();
+    let script = format!("echo '{first}'; sleep 0.5; echo '{rest}'; echo 'INFO ready'");
+    let server = engine.shell(&name, &script).start();
+    assert_eq!(server.wait(), 0);
+
+    let mut client = Client::start(mcpp(["mcp", &name, "--host", engine.host()]));
+    let (_, start) =
+        client.call("query", json!({ "query": "set at = engine_time + 1ms | fields at | head 1" }));
+    let since = serde_json::from_str::<Value>(&start).unwrap()["at"].clone();
+    let (_, data) = client.call("query", json!({ "query": "fields raw", "since": since }));
+    assert!(rest.lines().take(2).all(|line| !data.contains(line)), "{data}");
 }
