@@ -241,7 +241,7 @@ pub const INTERNAL: &[MetricInfo] = &[
     )
     .alert("0 for a few minutes: `/readyz` has the reasons"),
     gauge("mcpp_checkpoint_failing", PIPELINE, "1 while the checkpoint cannot be written.").alert(
-        "1 for a few minutes: totals stand still, and a restart resends all events since the last checkpoint",
+        "1 for a few minutes: the values of `metrics` stages stand still, and a restart resends all events since the last checkpoint",
     ),
     counter("mcpp_checkpoint_failures_total", PIPELINE, "Failed writes of the checkpoint or its journal."),
     gauge("mcpp_source_failing", SOURCE, "1 while the source does not read.").alert("1 for a few minutes"),
@@ -314,7 +314,7 @@ pub const INTERNAL: &[MetricInfo] = &[
         "mcpp_sink_events_out_total",
         &["pipeline", "sink", "outcome"],
         "Events that left a sink's branch: `delivered`, `absorbed` into aggregates, `joined` to others, \
-         `dropped` by a filter or a full spool with `drop_oldest`, `unrouted` (not taken by its `when` or `otherwise`), `replayed` (seen before the last \
+         `dropped` by a filter or a full spool with `drop_oldest`, `unrouted` (not taken by its `when` or `otherwise`), `replayed` (delivered before the last \
          restart), `dead_lettered`, `left_behind` for the partition's next reader.",
     )
     .alert("outcome=\"dead_lettered\" increasing: `mcpp dlq list` shows why"),

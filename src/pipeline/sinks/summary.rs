@@ -40,7 +40,7 @@ pub struct SummarySettings {
     pub tools: bool,
     /// Print the levels table.
     pub levels: bool,
-    /// Output format: `text` or `json`.
+    /// Output format: `text` or `json`. `table` is another name for `text`.
     pub format: SummaryFormat,
     /// Stream to print to.
     pub output: ConsoleStream,

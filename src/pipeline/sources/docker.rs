@@ -48,7 +48,8 @@ pub const KIND: SourceKind = SourceKind {
 };
 
 /// Follows Docker or Podman containers as they appear, restart and are removed. Reads their log files if possible,
-/// otherwise the container engine's API; the events are the same either way. mcpp's own container is never read.
+/// otherwise the container engine's API, which is slower and [less safe](../reference/containers.md#gaps).
+/// mcpp's own container is never read.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DockerSettings {
@@ -57,7 +58,8 @@ pub struct DockerSettings {
     #[serde(default)]
     pub all: bool,
     /// Container names, globs such as `mcp-*`, ids of at least twelve digits, templates or groups. Use a prefix to match only
-    /// one kind: `name:github`, `id:3f4e5d`, `template:github`, `group:github`.
+    /// one kind: `name:github`, `id:3f4e5d`, `template:github`, `group:github`. Compose's `service:github` and `project:lab`
+    /// always need theirs.
     #[serde(default)]
     pub targets: Vec<String>,
     /// Read only containers with all of these labels: a map (an empty value matches any value), or a list of

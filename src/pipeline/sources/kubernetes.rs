@@ -38,8 +38,9 @@ pub const KIND: SourceKind = SourceKind {
     build,
 };
 
-/// Follows the pods of a cluster through its API server, with their init containers and sidecars. The API can lose lines,
-/// which mcpp reports as gaps. To forward complete logs, run `container_files` [on each node](../reference/kubernetes.md#on-the-nodes).
+/// Follows the pods of a cluster through its API server, with their init containers and sidecars. The API
+/// [can lose lines](../reference/kubernetes.md#limits-of-the-api), and mcpp does not notice all of them.
+/// To forward complete logs, run `container_files` [on each node](../reference/kubernetes.md#on-the-nodes).
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct KubernetesSettings {
@@ -56,7 +57,8 @@ pub struct KubernetesSettings {
     /// Workloads, globs and templates to exclude.
     #[serde(default)]
     pub exclude: Vec<String>,
-    /// Read only these namespaces. Default: all, or without that permission the context's and `mcp-servers`.
+    /// Read only these namespaces. Default: all. If mcpp may not list the pods of all, it reads the context's namespace and
+    /// `mcp-servers`.
     #[serde(default)]
     pub namespaces: Vec<String>,
     /// Read only the container of this name in each pod.

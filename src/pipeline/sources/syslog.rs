@@ -3,7 +3,7 @@
 //! Syslog has no acks, and a sender repeats nothing. So no message is refused: a long one is truncated, and one without a header
 //! is kept as text.
 //!
-//! * Structured data does not fit if it has over 64 parameters, or an element without any. Without a text, it becomes a line
+//! * Structured data is also kept whole if it has an element without parameters. Without a text, it becomes a line
 //!   of JSON.
 //! * A tag that ends in a container's id is Docker's: `ID`, `NAME/ID` or `IMAGE/NAME/ID`. It gives the container, and the
 //!   severity then only gives the stream.
@@ -47,7 +47,7 @@ pub const KIND: SourceKind = SourceKind {
 ///
 /// The text after the header becomes the line, and the tag its `deployment`. The header gives the fields `syslog.host`,
 /// `syslog.appname`, `process.pid`, `syslog.msgid`, `syslog.facility`, `syslog.priority` and `severity`, and `syslog.peer` is
-/// the sender's address. Each parameter of the structured data is a field too. If they do not all fit,
+/// the sender's address. Each parameter of the structured data is a field too. If there are over 64,
 /// `syslog.structured_data` has the whole text. `parse` takes the level from `severity` if the line has none.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

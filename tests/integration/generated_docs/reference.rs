@@ -14,6 +14,9 @@ use super::examples;
 /// Ends the sentence that introduces the table of a map.
 const HAS_SETTINGS: &str = "has these settings:";
 
+/// The most words whose meaning a setting's own description gives.
+const MAX_INLINE_CHOICES: usize = 5;
+
 /// Returns the JSON Schema of a pipeline file, for completion and validation in editors.
 pub fn json_schema() -> Value {
     let kinds = kinds();
@@ -278,6 +281,8 @@ fn nested(name: &str, property: &Value, root: &Value) -> String {
     }
 
     let own = resolve(property, root);
+    out += &explained_choices(name, own, root);
+
     let mut maps: Vec<(&Value, &str)> = Vec::new();
     // An optional choice has two levels of alternatives. Those with one key are in its description.
     let inner = alternatives(own).into_iter().flat_map(|choice| alternatives(resolve(choice, root)));
@@ -304,6 +309,21 @@ fn nested(name: &str, property: &Value, root: &Value) -> String {
         }
     }
     out
+}
+
+/// The meaning of each word that a setting takes, if they are too many for its own description.
+fn explained_choices(name: &str, schema: &Value, root: &Value) -> String {
+    // An optional choice has two levels of alternatives.
+    let inner = alternatives(schema).into_iter().flat_map(|choice| alternatives(resolve(choice, root)));
+    let choices = alternatives(schema).into_iter().chain(inner);
+    let explained = choices.filter_map(|one| Some((one["const"].as_str()?, one["description"].as_str()?)));
+    let rows: Vec<String> =
+        explained.map(|(word, text)| format!("| `{word}` | {} |\n", cell(text))).collect();
+
+    if rows.len() <= MAX_INLINE_CHOICES {
+        return String::new();
+    }
+    format!("| `{name}` | meaning |\n| --- | --- |\n{}\n", rows.concat())
 }
 
 fn alternatives(schema: &Value) -> Vec<&Value> {

@@ -51,7 +51,7 @@ const FIELDS: &str = "\
 An event has these built-in [fields](../concepts/fields.md), plus those of its log line.
 
 *NDJSON* is the key in exported lines; fields without one are not exported. An unknown value is an absent key, never null.
-`tool.duration` is in milliseconds there, in nanoseconds elsewhere. Times are RFC 3339 in UTC with nine digits.
+`tool.duration` is in milliseconds there, and in nanoseconds in ECS and OpenTelemetry. Times are RFC 3339 in UTC with nine digits.
 
 | field | type | NDJSON | Elasticsearch (ECS) | OpenTelemetry | made by | meaning |
 |---|---|---|---|---|---|---|";
@@ -59,9 +59,9 @@ An event has these built-in [fields](../concepts/fields.md), plus those of its l
 const NAMES_IN_RECORDS: &str = "\
 ## Names in records
 
-`parse` reads these members of a JSON record as built-in fields. A record's `target` is therefore `logger` in the output, and conditions,
-templates and settings accept both names. A member stays a field of its own if another one has already given that field, or if its value
-makes no sense there, as with an unknown level.
+`parse` reads these members of a JSON record as built-in fields. For example, `{\"msg\":\"up\"}` has the `message` `up` in the output, and
+conditions, templates and settings accept both names. If a record has two members for one field, `parse` reads one, and keeps the other under its own
+name. It also keeps a value that makes no sense in the field, such as an unknown level.
 
 | field | names in records |
 |---|---|";
@@ -79,7 +79,8 @@ Names are the same in every Prometheus format. Empty labels and unknown values a
 
 const PROGRAMS: &str = "\
 The table says what mcpp learns about [tool calls](../reference/tool-calls.md) from each program's own log. A row without an entry under
-\"With\" describes the program's default settings. [`mcpp doctor`](../reference/doctor.md) prints how to see more.";
+\"With\" describes the program's default settings, and a language stands for its official SDK. \"Exceptions\" means that a failure shows only if the
+tool's code raises one, and \"without names\" that the log does not name the tool. [`mcpp doctor`](../reference/doctor.md) prints how to see more.";
 
 /// Sections of the metrics page: title, where the metrics are exposed, and their entries.
 const METRICS_SECTIONS: [(&str, &str, &[MetricInfo]); 5] = [
@@ -95,7 +96,7 @@ const METRICS_SECTIONS: [(&str, &str, &[MetricInfo]); 5] = [
     ),
     (
         "Tool calls",
-        "These are exposed by `mcpp metrics` and by the `prometheus` sink of pipelines with a `metrics: tools` stage. The last two also cover custom metrics.",
+        "These are exposed by `mcpp metrics` and by the `prometheus` sink of pipelines with a `metrics: tools` stage. The table's last two rows also cover custom metrics.",
         TOOLS,
     ),
     (

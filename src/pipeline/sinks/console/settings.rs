@@ -32,11 +32,11 @@ pub struct ConsoleSettings {
     pub stream: ConsoleStream,
     /// Write to this file instead, overwriting it. To append, use the `file` sink.
     pub path: Option<String>,
-    /// Output order. `arrival`: as events arrive, in order within each partition. `time`: all partitions merged by
-    /// time.
+    /// Output order. `arrival`: as events arrive, in order within each container or file. `time`: all of them merged
+    /// by time.
     pub order: OutputOrder,
-    /// With `order: time`: maximum age up to which an event waits for earlier ones from other partitions, such as
-    /// `300ms`. If unset, it waits until none can arrive: a second or two if other partitions are idle.
+    /// With `order: time`: maximum age up to which an event waits for earlier ones from other logs, such as `300ms`. If
+    /// unset, it waits until none can arrive: a second or two if the other logs are idle.
     pub window: Option<Interval>,
     /// Show only the last N existing events, then all new ones.
     pub tail: Option<usize>,

@@ -20,8 +20,9 @@ pub struct DeliverySettings {
     pub events: Option<usize>,
     /// Maximum request size before compression. A larger event is sent in a request of its own.
     pub bytes: Option<Size>,
-    /// How long to wait for more events before sending a request that is not full. Unless it is set, such requests are also a
-    /// second apart, except while a client waits for an acknowledgement. With a spool, only `s3` waits longer than a few seconds.
+    /// How long to wait for more events before sending a request that is not full. If you do not set it, a steady stream is
+    /// sent about once a second, or sooner while a sender waits for its confirmation. With a spool, only `s3` honours a
+    /// value above a few seconds.
     pub linger: Option<Interval>,
     /// Maximum number of concurrent requests. With `1`, events for one destination (tenant, address, index, topic)
     /// arrive in the order they were read.
@@ -66,7 +67,7 @@ pub enum WhenFull {
 }
 
 /// Buffers events on disk while a server or a file cannot accept them, and delivers them later, even after a restart.
-/// It is on whenever there is a data directory, [except behind Kafka](../concepts/delivery.md#spool).
+/// It is on by default, [except behind Kafka](../concepts/delivery.md#spool) and in a run with `--once` that has no `--data-dir`.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
 #[serde(untagged)]
 pub enum SpoolChoice {

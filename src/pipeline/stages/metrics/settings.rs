@@ -23,7 +23,8 @@ use crate::pipeline::stages::watch::{StepList, Steps};
 /// only some errors are logged. The metrics of calls in flight need a log with both starts and ends.
 ///
 /// Put it in the `stages:` of the sink that exposes the metrics. Values survive restarts, and each event is counted
-/// once. An event sink receives one event per label set every minute, with the metrics as fields.
+/// once. Any other sink, such as `file`, receives one event per label set every minute,
+/// with the metrics as fields.
 #[derive(Deserialize, JsonSchema, Debug)]
 #[serde(untagged)]
 pub enum MetricsSettings {
@@ -57,8 +58,8 @@ pub struct OwnSettings {
     /// `__other__`.
     #[schemars(range(min = 1, max = 1000000))]
     max_series: usize,
-    /// Remove a deployment's series after this long without input from it. A container keeps its series while it exists,
-    /// and for at most 10 minutes after its removal.
+    /// Remove a deployment's series after this long without input from it. This does not apply to a container, which
+    /// keeps its series until at most 10 minutes after its removal.
     idle: Interval,
     /// Interval at which an event sink receives the values.
     every: Interval,
