@@ -24,6 +24,8 @@ pub const KIND: StageKind = StageKind {
 /// Replaces the dots in the names of fields, of labels and of the members of objects. An index
 /// then accepts both `app` and `app.kubernetes.io/name`. The names of [built-in fields](fields.md) do not change, and
 /// a name that is taken gets `_` appended.
+///
+/// Example: `dedot: {}`.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DedotSettings {

@@ -23,6 +23,8 @@ pub const KIND: StageKind = StageKind {
 };
 
 /// Drops duplicates of recent events.
+///
+/// Example: `dedupe: { by: [level, message], within: 5m }`.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DedupeSettings {

@@ -28,6 +28,8 @@ pub const KIND: StageKind = StageKind {
 /// everything below it, and `*` stands for any one part.
 /// A parsed field also leaves `message` and `raw`. Dropping the message, or the key that `parse` has read it from, empties it.
 /// To remove a key that `parse` has read as the time or level, name `timestamp` or `level`; some sinks always write a time.
+///
+/// Example: `drop: [request_id, user.email]`.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(untagged)]
 pub enum DropSettings {

@@ -40,6 +40,8 @@ pub const KIND: StageKind = StageKind {
 ///
 /// A `lookup` file is CSV with a header row (separated by commas, semicolons or tabs), a JSON array of objects, a JSON
 /// object of objects by key, or NDJSON. It must be under 4 GiB, and takes its size plus 12 bytes per row in memory.
+///
+/// Example: `enrich: { host: true, fields: { environment: production } }`.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct EnrichSettings {

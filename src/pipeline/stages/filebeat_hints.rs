@@ -27,6 +27,8 @@ pub const KIND: StageKind = StageKind {
 /// Turns the lines of each container into events as a Filebeat input does, with the hints in the container's labels
 /// applied to that input; see [Autodiscover](../reference/migrate.md#autodiscover). It takes the place of `parse`, and `mcpp import`
 /// writes it.
+///
+/// Example: `filebeat_hints: { input: { exclude_lines: [healthz] } }`.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct HintsSettings {

@@ -37,6 +37,8 @@ pub const KIND: StageKind = StageKind {
 };
 
 /// Keeps the events that match a condition or a pattern.
+///
+/// Example: `filter: level >= WARN`.
 #[derive(Deserialize, JsonSchema, Debug)]
 #[serde(untagged)]
 pub enum FilterSettings {

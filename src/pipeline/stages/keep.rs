@@ -32,6 +32,8 @@ pub const KIND: StageKind = StageKind {
 /// Keeps only the named fields, and always `timestamp`, `message` and `stream`. Use `drop` to remove the time or the stream.
 /// A name is a [path](../concepts/fields.md), and a single member of an object becomes a key with a dot. The other fields
 /// also leave `message` and `raw`, unless the list names one of these two.
+///
+/// Example: `keep: [level, deployment, tool.name]`.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 pub struct KeepSettings(FieldNames);
 

@@ -31,6 +31,8 @@ pub const KIND: StageKind = StageKind {
 
 /// Keeps the events within a time range. An event without a time inherits that of the previous event in the same container or
 /// file.
+///
+/// Example: `period: { since: 2026-01-27T16:00Z, until: 2026-01-27T17:30Z }`.
 #[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PeriodSettings {

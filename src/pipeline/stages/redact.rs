@@ -57,6 +57,8 @@ pub const KIND: StageKind = StageKind {
 /// Overwrites secrets with `*`: the values of names such as `password`, the tokens of providers, credentials in addresses,
 /// and private keys. [Masking](../concepts/masking.md) shows what it finds. Put it after `parse`. `redact: {}` uses the
 /// defaults.
+///
+/// Example: `redact: { fields: [email], patterns: ["CUST-[0-9]+"] }`.
 #[derive(serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RedactSettings {

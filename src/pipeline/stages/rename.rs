@@ -36,6 +36,8 @@ pub const KIND: StageKind = StageKind {
 
 /// Maps old names to new names. Both are [paths](../concepts/fields.md): everything below the old name moves, and replaces
 /// what the new name held.
+///
+/// Example: `rename: { msg: message, request_id: trace.id }`.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 pub struct RenameSettings(BTreeMap<String, String>);
 

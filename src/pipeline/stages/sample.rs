@@ -23,6 +23,8 @@ pub const KIND: StageKind = StageKind {
 };
 
 /// Keeps a fraction of the events, the same ones in every run.
+///
+/// Example: `sample: { rate: 0.1, by: request_id }`.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SampleSettings {

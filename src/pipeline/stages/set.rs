@@ -42,6 +42,8 @@ thread_local! {
 /// Sets each field to the value of an [expression](../reference/expressions.md#computed-values), from top to bottom. The new
 /// value of a parsed field also takes its place in `message` and `raw`. If an expression reads its own field and has no
 /// result, a built-in field such as `message` keeps its value. Any other is removed, unless you add `?? NAME`.
+///
+/// Example: `set: { status_class: floor(status / 100), team: labels.team ?? "unknown" }`.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 pub struct SetSettings(BTreeMap<String, SetValue>);
 

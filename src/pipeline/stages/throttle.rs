@@ -23,6 +23,8 @@ pub const KIND: StageKind = StageKind {
 };
 
 /// Passes at most `limit` events per key and interval, and drops the rest.
+///
+/// Example: `throttle: { key: [deployment, tool.name], limit: 100, per: 1m }`.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ThrottleSettings {

@@ -48,6 +48,8 @@ const COUNTED: [Field; 4] = [Field::TOOL_CALL, Field::TOOL_ERROR, Field::TOOL_DU
 /// Makes one event of each element of a list, each with its own stable id. Without `as`, the element is named like the last
 /// part of the field. Put it after `extract` and `redact`, which need the whole record. An event passes unchanged if its list
 /// is empty or missing. It also does, with a warning, if it has over 4,000 elements or its copies would exceed 16 MiB.
+///
+/// Example: `unnest: items as item`.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 pub struct UnnestSettings(String);
 

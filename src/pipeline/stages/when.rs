@@ -34,6 +34,8 @@ pub const KIND: StageKind = StageKind {
 
 /// Selects events by a condition. As a stage, it has `stages` or `else` beside it; see [Conditions and
 /// routes](../reference/shaping.md#conditions-and-routes).
+///
+/// Example: `when: level < INFO, stages: [ { sample: { rate: 0.1 } } ]`.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
 #[serde(untagged)]
 pub enum WhenSettings {

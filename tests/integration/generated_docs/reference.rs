@@ -206,6 +206,8 @@ fn write_kind(out: &mut String, category: &str, kind: &ComponentKind, shared: &[
     let schema = (kind.schema)().to_value();
     match schema["description"].as_str() {
         Some(text) => {
+            // A last paragraph with a short example serves editors and error messages. This page has its own.
+            let text = text.split_once("\n\nExample:").map_or(text, |(before, _)| before);
             let _ = writeln!(out, "{}\n", text.trim());
         }
         None => {

@@ -48,6 +48,9 @@ const MAX_OVERLAP: i64 = 1_440;
 /// | `p95(FIELD)`, any other percentile, `median(FIELD)` | exact up to 4096 values, then within 1 % (HDR histogram) |
 ///
 /// Durations and sizes keep their type. A field with no input values is omitted.
+///
+/// Example:
+/// `aggregate: { window: 1m, by: [deployment, tool.name], fields: { calls: count(tool.call), p95: p95(tool.duration) } }`.
 #[derive(Deserialize, JsonSchema, Debug)]
 #[serde(deny_unknown_fields)]
 pub struct AggregateSettings {

@@ -25,6 +25,8 @@ use crate::pipeline::stages::watch::{StepList, Steps};
 /// Put it in the `stages:` of the sink that exposes the metrics. Values survive restarts, and each event is counted
 /// once. Any other sink, such as `file`, receives one event per label set every minute,
 /// with the metrics as fields.
+///
+/// Example: `metrics: { own: [ { counter: log_events_total, labels: [deployment, level] } ], tools: false }`.
 #[derive(Deserialize, JsonSchema, Debug)]
 #[serde(untagged)]
 pub enum MetricsSettings {

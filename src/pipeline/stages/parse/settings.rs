@@ -22,6 +22,8 @@ use crate::pipeline::grammar::formats::pairs::PairSyntax;
 /// text (`(?P<took:duration>\d+ms)`) or in place of the type (`(?P<took:ms>\d+)`).
 ///
 /// A second `parse` parses the same text again. Its results extend or override those of the first.
+///
+/// Example: `parse: { regex: '(?P<client>\S+) (?P<status:int>\d+)', timezone: Europe/Berlin }`.
 #[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(untagged)]
 pub enum ParseSettings {
