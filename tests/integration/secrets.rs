@@ -236,7 +236,8 @@ fn path_of_a_webhook_in_a_variable_reaches_no_message() {
         });
         let hook = format!("{}{PATH}", web.url());
         let checked = mcpp(["check", "--connect", &pipeline]).env("HOOK", &hook).output();
-        let running = mcpp(["run", &pipeline]).env("HOOK", &hook).start();
+        let data = format!("--data-dir=data-{status}");
+        let running = mcpp(["run", &pipeline, &data]).env("HOOK", &hook).current_dir(dir.path()).start();
         wait_until("the warning", || running.stderr_so_far().contains(&status.to_string()));
 
         let shown = format!("{}{}{}", checked.text(), checked.stderr, running.kill().stderr);

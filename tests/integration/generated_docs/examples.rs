@@ -25,7 +25,7 @@ fn output(settings: &str, input: &str) -> String {
 
     let dir = harness::test_dir();
     let file = harness::write_file(dir.path(), "example.yaml", pipeline);
-    let done = harness::mcpp(["run", &file]).stdin(input).output().assert_code(0);
+    let done = harness::mcpp(["run", "--once", &file]).stdin(input).output().assert_code(0);
     assert!(!done.text().is_empty(), "this example shows no output:\n{settings}");
     done.text().to_owned()
 }
