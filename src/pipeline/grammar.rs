@@ -5,4 +5,5 @@
 pub mod formats;
 pub(crate) mod key_aliases;
 pub(crate) mod level_scale;
+pub(crate) mod line_prefix;
 pub(crate) mod line_shape;

@@ -115,6 +115,8 @@ pub struct SharedOrigin {
     pub has_call_lines: Arc<AtomicBool>,
     /// The JSON object of the members that a log shipper sent beside the line, or nothing. They become record fields.
     pub envelope: String,
+    /// The text before the line that a guess has taken for a tool's prefix. `parse` puts it back into `raw`.
+    pub prefix: String,
     /// The kind of log that the line was taken from. No literal search decides about such lines.
     pub wrapping: Option<Wrapping>,
     /// For one of several files whose names differ only by a date: the name without it. It is never saved.
@@ -141,6 +143,14 @@ impl SharedOrigin {
     #[inline]
     pub fn is_unwrapped(&self) -> bool {
         matches!(self.wrapping, Some(Wrapping::Envelope(_)))
+    }
+
+    /// Whether two lines have the same origin, and the same envelope or prefix around them.
+    pub fn is_same_row(&self, other: &SharedOrigin) -> bool {
+        self.wrapping == other.wrapping
+            && self.envelope == other.envelope
+            && self.prefix == other.prefix
+            && self.origin == other.origin
     }
 
     /// Whether another partition reports the calls, and so their coverage.

@@ -75,6 +75,15 @@ pub struct ParsedLine {
 }
 
 impl ParsedLine {
+    /// Whether a format has matched, and not only a rule for any text that has a leading time, a tag or trailing pairs.
+    pub fn is_known(&self) -> bool {
+        match self.format {
+            "" | "tagged" | "pairs" => false,
+            "timestamp" => self.level.is_some(),
+            _ => true,
+        }
+    }
+
     /// Resets all fields but keeps the allocations.
     pub fn clear(&mut self) {
         let (mut fields, mut named) =
@@ -129,6 +138,12 @@ pub fn own_level(line: &[u8]) -> Option<(Level, Range<usize>)> {
 /// Whether a line has a header and so starts a record: [`parse_line`] without field extraction.
 pub fn has_header(line: &[u8]) -> bool {
     dispatch(&mut LineScanner::new(line, &mut ParsedLine::default(), false))
+}
+
+/// Whether a line has a [known](ParsedLine::is_known) header.
+pub fn has_known_format(line: &[u8]) -> bool {
+    let mut parsed = ParsedLine::default();
+    parse_line(line, &mut parsed) && parsed.is_known()
 }
 
 /// Whether the text starts with a header-style level: `ERROR: text`, `[ERROR] text`.

@@ -13,7 +13,6 @@ mod custom_pattern;
 mod interleaved;
 mod joined_rows;
 mod json;
-mod line_prefix;
 mod literal_filter;
 mod multiline;
 mod origin_hash;

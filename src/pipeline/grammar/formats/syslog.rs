@@ -316,10 +316,11 @@ pub(super) fn rsyslog(f: &mut LineScanner, at: usize) -> bool {
     let first = f.word_end(start);
     let second = f.skip(first);
     let end = f.word_end(second);
-    if !f.line[second..end].ends_with(b"]:")
-        || !is_name(&f.line[start..first])
-        || !tag(f, second, end, NOT_IN_TAG)
-    {
+    // Without a process id, two words and a colon may start any sentence.
+    let word = &f.line[second..end];
+    let is_tag =
+        word.ends_with(b"]:") || matches!(word, b"kernel:" | b"rsyslogd:" | b"sudo:" | b"su:" | b"systemd:");
+    if !is_tag || !is_name(&f.line[start..first]) || !tag(f, second, end, NOT_IN_TAG) {
         return false;
     }
     f.add_text("syslog.host", start..first);

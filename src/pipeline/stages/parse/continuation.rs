@@ -16,6 +16,7 @@ mod markers;
 mod phase;
 mod prefixed;
 mod runtimes;
+mod text_rules;
 
 pub use exception_message::awaits_frames;
 pub use first_line::FirstLine;
@@ -24,20 +25,18 @@ pub use phase::SavedContinuation;
 use serde::{Deserialize, Serialize};
 
 use markers::{
-    ends_with_open_bracket, gives_detail, is_ascii_art, is_database_note, is_gc_report, is_go_builtin_call,
-    is_group_end, is_java_exception, is_monolog_stack, is_numbered_frame, is_pair, is_pem_line, is_register,
-    is_strong_continuation, is_tool_line, mentions_validation_error, parse_jul_second_line, pem_line_budget,
-    starts_record, starts_traceback,
+    ends_with_open_bracket, is_ascii_art, is_database_note, is_gc_report, is_go_builtin_call, is_group_end,
+    is_java_exception, is_pair, is_pem_line, is_register, is_strong_continuation, is_tool_line,
+    mentions_validation_error, parse_jul_second_line, pem_line_budget, starts_record, starts_traceback,
 };
-
 use phase::Phase;
 use runtimes::Runtime;
+use text_rules::TextLine;
 
-use super::line_prefix::may_have_prefix;
-use crate::base::event::Level;
 use crate::base::lexer::literals;
 use crate::pipeline::grammar::formats;
 use crate::pipeline::grammar::formats::python_rich;
+use crate::pipeline::grammar::line_prefix::{is_own_record, may_have_prefix, split_syslog};
 use crate::pipeline::grammar::line_shape::{
     indent, is_blank, is_documented_tool_line, is_exception, is_frame, is_go_function, is_goroutine,
     is_labelled, is_python_warning, is_script_line, starts_box, trim_end,
@@ -50,9 +49,10 @@ const MAX_WEAK_LINES: u16 = 200;
 const MAX_EXCEPTION_LINES: u16 = 20;
 
 /// The class of a record, which selects its multiline rules.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum RecordClass {
     /// A text line, with or without a header.
+    #[default]
     Text,
     /// Cannot be continued: a single-line JSON object or a finished report.
     Complete,
@@ -92,8 +92,18 @@ pub enum RecordClass {
     UntilHeader,
 }
 
+/// What is known about a line besides its text.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Arrival {
+    /// It has followed without delay, or the delay is unknown.
+    pub is_immediate: bool,
+    /// The recent text records of its stream all start with a time.
+    pub is_in_timed_log: bool,
+}
+
 /// Multiline state of an open record.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default)]
 pub struct ContinuationState {
     /// The record's class.
     pub kind: RecordClass,
@@ -105,7 +115,6 @@ pub struct ContinuationState {
     /// Number of weak continuation lines.
     weak: u16,
     /// Number of lines examined after a traceback's final exception.
-    #[serde(default)]
     texts: u16,
     /// Indentation of the first line.
     indent: u16,
@@ -114,13 +123,10 @@ pub struct ContinuationState {
     /// A stack frame was seen.
     pub frames: bool,
     /// The stack trace of the most recent error has been seen.
-    #[serde(default)]
     told: bool,
     /// The latest frames follow their exception, as in Java and Node, so another exception is a new record.
-    #[serde(default)]
     trace_ended: bool,
     /// Remaining lines allowed in a PEM block (`-----BEGIN …`).
-    #[serde(default)]
     armour: u8,
     /// Rich: column of the level (or of the exception handler's text), in cells.
     pub column: u16,
@@ -130,20 +136,17 @@ pub struct ContinuationState {
     last: u16,
     about: Option<FirstLine>,
     /// The runtime whose unindented lines continue a text record.
-    #[serde(default)]
     runtime: Runtime,
     /// Hash of the request tags that Rails repeats on every line; 0 if there are none.
-    #[serde(default)]
     tags: u16,
     /// Number of open brackets of a JSON document whose indentation does not show its end; otherwise 0.
-    #[serde(default)]
     depth: u8,
     /// The first line has a prefix before the record.
-    #[serde(default)]
     pub prefixed: bool,
     /// Hash of the server name that a gateway puts before every line; 0 if there is none.
-    #[serde(default)]
     server: u16,
+    /// Hash of the host and the program, if the first line is one of a syslog file; otherwise 0.
+    pub syslog_writer: u16,
 }
 
 impl ContinuationState {
@@ -189,24 +192,32 @@ impl ContinuationState {
     }
 
     /// Returns whether `line` continues this record and, if so, updates the state.
-    ///
-    /// `immediate`: the line followed without delay, or the delay is unknown. `first_line` parses the record's first
-    /// line.
+    /// `first_line` parses the record's first line.
     #[inline(always)]
-    pub fn joins(&mut self, line: &[u8], immediate: bool, first_line: impl FnMut() -> FirstLine) -> bool {
+    pub fn joins(
+        &mut self,
+        line: &[u8],
+        arrival: Arrival,
+        mut first_line: impl FnMut() -> FirstLine,
+    ) -> bool {
+        if self.syslog_writer != 0
+            && let Some((writer, text)) = split_syslog(line)
+        {
+            return self.joins_in_syslog(writer, text, &mut first_line);
+        }
         // Most lines start with a date, and follow a record of one line.
         let is_dated = matches!(line.first(), Some(b'1'..=b'9')) && !may_have_prefix(line);
         if is_dated && self.server == 0 && self.depth == 0 && self.ends_before(false) {
             return false;
         }
-        self.joins_by_rules(line, immediate, first_line)
+        self.joins_by_rules(line, arrival, &mut first_line)
     }
 
     fn joins_by_rules(
         &mut self,
         line: &[u8],
-        immediate: bool,
-        mut first_line: impl FnMut() -> FirstLine,
+        arrival: Arrival,
+        first_line: &mut dyn FnMut() -> FirstLine,
     ) -> bool {
         if self.kind == RecordClass::Complete || self.kind == RecordClass::Node && self.phase == Phase::Ended
         {
@@ -214,7 +225,7 @@ impl ContinuationState {
         }
         let mut line = line;
         if self.server != 0 || may_have_prefix(line) {
-            let Some(text) = self.strip_prefix(line, &mut first_line) else { return false };
+            let Some(text) = self.strip_prefix(line, first_line) else { return false };
             line = text;
         }
         let first = match line.first() {
@@ -241,8 +252,9 @@ impl ContinuationState {
             {
                 self.joins_delimited(line)
             }
+            _ if !matches!(self.kind, RecordClass::Text | RecordClass::Json) && is_own_record(line) => false,
             _ if self.kind == RecordClass::UntilHeader => is_bare_text(line),
-            b' ' | b'\t' => self.joins_indented(line, &mut first_line),
+            b' ' | b'\t' => self.joins_indented(line, first_line),
             b'}' | b')' | b']' => self.joins_closing_bracket(line),
             _ if self.trace_ended
                 && (is_exception(line)
@@ -252,7 +264,7 @@ impl ContinuationState {
             {
                 false
             }
-            _ => self.joins_unindented(line, first, immediate, &mut first_line),
+            _ => self.joins_unindented(line, arrival, first_line),
         };
         if joins {
             let rest = line[indent(line)..].trim_ascii_start();
@@ -286,6 +298,9 @@ impl ContinuationState {
         if !is_rich
             && (n >= 8 && python_rich::parse_header(line).is_some() || self.is_independent(rest, first_line))
         {
+            return false;
+        }
+        if !is_rich && self.kind != RecordClass::Json && self.is_indented_header(line, n, rest) {
             return false;
         }
         // Without a chaining line, an exception group after a finished traceback is a separate crash.
@@ -329,16 +344,12 @@ impl ContinuationState {
                 }
                 return true;
             }
-            RecordClass::Drawn => return true,
-            RecordClass::Banner => return !self.is_indented_header(line, n, rest),
+            RecordClass::Drawn | RecordClass::Banner => return true,
             RecordClass::Warning => {
                 self.phase = Phase::SecondLine;
                 return true;
             }
             _ => {}
-        }
-        if self.is_indented_header(line, n, rest) {
-            return false;
         }
         if is_frame(rest) {
             let starts_crash = n == 2 && rest.starts_with(b"File \"");
@@ -395,13 +406,14 @@ impl ContinuationState {
     fn joins_unindented(
         &mut self,
         line: &[u8],
-        first: u8,
-        immediate: bool,
+        arrival: Arrival,
         first_line: &mut dyn FnMut() -> FirstLine,
     ) -> bool {
+        let first = line[0];
+        let immediate = arrival.is_immediate;
         match self.kind {
-            RecordClass::Text => return self.joins_text(line, first, immediate, first_line),
-            RecordClass::Traceback => return self.joins_traceback(line, first, immediate, first_line),
+            RecordClass::Text => return self.joins_text(TextLine { text: line, arrival, first_line }),
+            RecordClass::Traceback => return self.joins_traceback(line, immediate, first_line),
             RecordClass::Rich | RecordClass::RichBare => return false,
             RecordClass::Drawn => return starts_box(line),
             RecordClass::Banner => return is_ascii_art(line) && !formats::has_header(line),
@@ -423,7 +435,7 @@ impl ContinuationState {
                 if is_exception(line) && self.phase == Phase::SecondLine {
                     return true;
                 }
-                return self.phase == Phase::Start && immediate && self.joins_weakly(line, first, true);
+                return self.phase == Phase::Start && immediate && self.joins_weakly(line, true);
             }
             RecordClass::GoPanic => {
                 if is_goroutine(line) {
@@ -437,7 +449,7 @@ impl ContinuationState {
                 {
                     return true;
                 }
-                return !self.frames && immediate && self.joins_weakly(line, first, true);
+                return !self.frames && immediate && self.joins_weakly(line, true);
             }
             RecordClass::RustPanic => {
                 if line.starts_with(b"note: ") || line.starts_with(b"stack backtrace:") {
@@ -445,10 +457,7 @@ impl ContinuationState {
                     return true;
                 }
                 // The panic message is on the next line.
-                return immediate
-                    && self.blanks == 0
-                    && self.weak == 0
-                    && self.joins_weakly(line, first, true);
+                return immediate && self.blanks == 0 && self.weak == 0 && self.joins_weakly(line, true);
             }
             RecordClass::Node => {
                 if self.phase == Phase::Start {
@@ -485,7 +494,7 @@ impl ContinuationState {
                     }
                     return true;
                 }
-                return immediate && self.joins_weakly(line, first, true);
+                return immediate && self.joins_weakly(line, true);
             }
             RecordClass::Complete
             | RecordClass::Blank
@@ -500,7 +509,6 @@ impl ContinuationState {
     fn joins_traceback(
         &mut self,
         line: &[u8],
-        first: u8,
         immediate: bool,
         read_first_line: &mut dyn FnMut() -> FirstLine,
     ) -> bool {
@@ -545,113 +553,13 @@ impl ContinuationState {
         self.texts += 1;
         immediate
             && (is_database_note(line) && self.blanks <= 1
-                || self.blanks == 0 && is_text && self.joins_weakly(line, first, true))
+                || self.blanks == 0 && is_text && self.joins_weakly(line, true))
     }
 
-    fn joins_text(
-        &mut self,
-        line: &[u8],
-        first: u8,
-        immediate: bool,
-        read_first_line: &mut dyn FnMut() -> FirstLine,
-    ) -> bool {
-        if is_monolog_stack(line) || is_numbered_frame(line, self.frames && self.blanks == 0) {
-            (self.frames, self.told) = (true, true);
-            return true;
-        }
-        if self.frames
-            && (trim_end(line) == b"\"}" || first == b'#' && line.get(1).is_some_and(u8::is_ascii_digit))
-        {
-            return true;
-        }
-        if first == b'[' && self.runtime != Runtime::Unknown && self.joins_ruby(line) {
-            return true;
-        }
-        // Most lines start with a date, a JSON document or a bracket.
-        if matches!(first, b'0'..=b'9' | b'{' | b'[' | b'<' | b'"' | b'(') {
-            return self.texts == 0 && self.about.is_some_and(|a| a.empty) && !formats::has_header(line);
-        }
-        if is_tool_line(line) {
-            return false;
-        }
-        // The most common headers of uvicorn and of Go spare a second parse of the first line.
-        if line.starts_with(b"INFO:     ") || line.starts_with(b"time=2") {
-            return false;
-        }
-        if is_strong_continuation(line) {
-            if starts_traceback(line) {
-                if !self.frames && self.weak == 0 && !self.about(read_first_line).may_have_trace() {
-                    return false;
-                }
-                self.kind = RecordClass::Traceback;
-                self.phase = Phase::Start;
-            }
-            if is_goroutine(line) {
-                self.kind = RecordClass::GoPanic;
-            }
-            self.frames |= !line.starts_with(b"future: <");
-            self.told = line.starts_with(b"note: ");
-            self.weak += 1;
-            return true;
-        }
-        let first_line = self.about(read_first_line);
-        if first_line.owns_log && is_bare_text(line) {
-            self.kind = RecordClass::UntilHeader;
-            return true;
-        }
-        if self.joins_ruby(line) || immediate && self.joins_beam(line, first_line) {
-            self.opener = ends_with_open_bracket(line);
-            return true;
-        }
-        // An error line is immediately followed by its exception, then by the stack trace.
-        let is_error = immediate && matches!(first_line.level, Some(Level::Error | Level::Fatal));
-        if first_line.headed
-            && self.weak == 0
-            && (line.contains(&b'.') && is_exception(line)
-                || is_error
-                    && (is_exception(line) || line.starts_with(b"Error: ") || is_java_exception(line)))
-        {
-            self.weak += 1;
-            self.frames = true;
-            return true;
-        }
-        if first_line.empty {
-            // An indented message ends at the first unindented line.
-            return self.texts == 0 && !is_pair(line) && !formats::has_header(line);
-        }
-        // zap prints a stack trace, without arguments, after warnings too.
-        let warns = matches!(first_line.level, Some(Level::Warn | Level::Error | Level::Fatal));
-        let may_follow = first_line.headed && first_line.reports_failure() || warns && !line.contains(&b' ');
-        if may_follow && is_go_function(line) && !formats::has_header(line) {
-            (self.frames, self.told) = (true, true);
-            return true;
-        }
-        if !first_line.reports_failure() {
-            return false;
-        }
-        if first_line.caught && !first_line.announces && self.weak == 0 && is_exception(line) {
-            return false;
-        }
-        if is_exception(line) || first == b'#' && line.get(1).is_some_and(u8::is_ascii_digit) {
-            self.told = false;
-            return true;
-        }
-        if first_line.validation && !line.contains(&b' ') && !formats::has_header(line) {
-            return true;
-        }
-        // A new sentence is unrelated output.
-        let continues = first_line.announces || !first.is_ascii_uppercase() || gives_detail(line);
-        immediate
-            && self.blanks == 0
-            && !first_line.caught
-            && continues
-            && self.joins_weakly(line, first, first_line.headed)
-    }
-
-    fn joins_weakly(&mut self, line: &[u8], first: u8, has_header: bool) -> bool {
+    fn joins_weakly(&mut self, line: &[u8], has_header: bool) -> bool {
         if self.told
             || self.weak >= MAX_WEAK_LINES
-            || matches!(first, b'0'..=b'9' | b'{' | b'[' | b'<')
+            || matches!(line[0], b'0'..=b'9' | b'{' | b'[' | b'<')
             || is_tool_line(line)
             || !has_header && is_labelled(line)
             || starts_record(line)
@@ -669,6 +577,7 @@ impl ContinuationState {
 fn is_bare_text(line: &[u8]) -> bool {
     ContinuationState::begin(line).kind == RecordClass::Text
         && !formats::has_header(line)
+        && !is_own_record(line)
         && formats::parse_time_prefix(line).is_none()
         && !(is_tool_line(line) || is_exception(line) || is_java_exception(line))
 }
@@ -679,6 +588,8 @@ impl ContinuationState {
     pub fn begin(line: &[u8]) -> ContinuationState {
         if may_have_prefix(line) {
             ContinuationState::begin_prefixed(line)
+        } else if let Some((writer, text)) = split_syslog(line) {
+            ContinuationState::begin_in_syslog(writer, text)
         } else {
             ContinuationState::begin_bare(line)
         }
@@ -712,28 +623,7 @@ impl ContinuationState {
 
     /// Creates the initial state for a record of class `kind`.
     pub fn new(kind: RecordClass) -> ContinuationState {
-        ContinuationState {
-            kind,
-            phase: Phase::Start,
-            blanks: 0,
-            weak: 0,
-            texts: 0,
-            indent: 0,
-            opener: false,
-            frames: false,
-            told: false,
-            trace_ended: false,
-            armour: 0,
-            column: 0,
-            width: 0,
-            last: 0,
-            about: None,
-            runtime: Runtime::Unknown,
-            tags: 0,
-            depth: 0,
-            prefixed: false,
-            server: 0,
-        }
+        ContinuationState { kind, ..ContinuationState::default() }
     }
 
     fn classify(&mut self, line: &[u8]) -> RecordClass {

@@ -30,15 +30,18 @@ const NESTED_NUMBERS: [&str; 4] = ["log.offset", "log.record.uid", "._cd", "._se
 pub struct JoinedRows {
     /// A JSON object for each row that differs from the one before it.
     changes: Vec<String>,
-    /// The total length of those objects.
+    /// The total length of those objects and of the prefixes.
     bytes: usize,
     /// The worst level with which a service has marked a row as more serious than the first.
     mark: Option<Level>,
+    /// The guessed prefixes of those rows, each with the offset of its line in the record.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    prefixes: Vec<(usize, String)>,
 }
 
 impl JoinedRows {
     pub(super) fn is_empty(&self) -> bool {
-        self.changes.is_empty() && self.mark.is_none()
+        self.changes.is_empty() && self.mark.is_none() && self.prefixes.is_empty()
     }
 
     pub(super) fn bytes(&self) -> usize {
@@ -63,8 +66,16 @@ impl JoinedRows {
         self.mark = self.mark.max(mark);
     }
 
-    /// Adds the rows of a record that has turned out to continue this one.
-    pub(super) fn append(&mut self, other: JoinedRows) {
+    pub(super) fn add_prefix(&mut self, offset: usize, prefix: &str) {
+        if !prefix.is_empty() {
+            self.bytes += prefix.len();
+            self.prefixes.push((offset, prefix.to_owned()));
+        }
+    }
+
+    /// Adds the rows of a record that has turned out to continue this one, from `start` on.
+    pub(super) fn append(&mut self, other: JoinedRows, start: usize) {
+        self.prefixes.extend(other.prefixes.into_iter().map(|(offset, prefix)| (start + offset, prefix)));
         self.changes.extend(other.changes);
         self.bytes += other.bytes;
         self.add_mark(other.mark);
@@ -74,6 +85,10 @@ impl JoinedRows {
     #[cold]
     pub(super) fn complete(self, batch: &mut Batch, row: &mut Row) {
         row.level = row.level.or(self.mark);
+        if !self.prefixes.is_empty() {
+            let whole = self.with_prefixes(batch.text.stored(row.raw));
+            row.raw = batch.text.push(&whole);
+        }
 
         let mut fields = batch.record_fields(row).to_vec();
         let first = batch.origin(row).envelope.clone().into_bytes();
@@ -115,6 +130,18 @@ impl JoinedRows {
         row.fields_start = batch.pairs.len() as u32;
         row.fields_len = u16::try_from(fields.len()).unwrap_or(u16::MAX);
         batch.pairs.extend_from_slice(&fields);
+    }
+
+    fn with_prefixes(&self, text: &[u8]) -> Vec<u8> {
+        let mut whole = Vec::new();
+        let mut copied = 0;
+        for (offset, prefix) in &self.prefixes {
+            let end = (*offset).clamp(copied, text.len());
+            whole.extend([&text[copied..end], prefix.as_bytes()].concat());
+            copied = end;
+        }
+        whole.extend_from_slice(&text[copied..]);
+        whole
     }
 }
 

@@ -27,7 +27,6 @@ use super::super::Scan;
 use super::continuation::{ContinuationState, RecordClass};
 use super::joined_rows::JoinedRows;
 use super::json::ExtraFields;
-use super::line_prefix::starts_with_progress;
 use super::origin_hash::writer_hash;
 use super::record::{RecordContext, RecordParser, finish_record};
 use super::row_link::{self, RecordEnvelopes, RowLink};
@@ -43,6 +42,7 @@ use crate::base::lexer::ansi::{self, ESC};
 use crate::pipeline::grammar::formats;
 use crate::pipeline::grammar::formats::ParsedLine;
 use crate::pipeline::grammar::level_scale::LevelScale;
+use crate::pipeline::grammar::line_prefix::{split_syslog, starts_with_progress};
 use crate::pipeline::grammar::line_shape::{is_blank, is_call_line, is_documented_tool_line, trim_end};
 use deadline_queue::DeadlineQueue;
 use exported_lines::is_export_line;
@@ -350,8 +350,9 @@ impl<'a> MultilineBatch<'a> {
         };
 
         let line = NextLine { row, view: &view, text: &self.batch.text, has_ansi: self.has_ansi };
+        let stream = &self.state.slots[slot];
         let text_continues =
-            line.continues(self.parse, &mut self.scratch.open[slot], &mut self.scratch.first_line);
+            line.continues(self.parse, stream, &mut self.scratch.open[slot], &mut self.scratch.first_line);
         let open = &self.scratch.open[slot];
         let may_belong = text_continues
             || row.origin != 0 && (self.batch.origin(row).wrapping.is_some() || self.may_await_frames(slot));
@@ -394,6 +395,9 @@ impl<'a> MultilineBatch<'a> {
             ),
             JoinDecision::Start | JoinDecision::Cut => {
                 let state = self.first_state(&line, link);
+                if line.is_untimed() {
+                    self.state.slots[slot].last_untimed = Some(row.key.seq);
+                }
                 if decision == JoinDecision::Cut {
                     self.mark_cut(slot);
                 } else if link == RowLink::Unknown && self.may_continue_message(slot, &line) {
@@ -425,6 +429,7 @@ impl<'a> MultilineBatch<'a> {
         let previous = self.envelopes_of(&self.scratch.open[slot]).latest();
         let own = &self.batch.origin(row).envelope;
         joined_rows.add_row(previous, own, self.batch.text.plain(row.raw, &mut Vec::new()));
+        joined_rows.add_prefix(self.scratch.open[slot].bytes + 1, &self.batch.origin(row).prefix);
         self.scratch.open[slot].joined_rows = joined_rows;
     }
 
@@ -1253,7 +1258,7 @@ fn classify_start(line: &[u8]) -> Option<LineStart> {
         b'{' => (*last == b'}').then_some(LineStart::Document),
         // The first of numbered stack frames.
         b'0' if line.starts_with(b"0. ") => None,
-        b'0'..=b'9' if starts_with_progress(line) => None,
+        b'0'..=b'9' if starts_with_progress(line) || split_syslog(line).is_some() => None,
         b'0'..=b'9' | b't' => {
             let opens = matches!(last, b'{' | b'[' | b'(' | b'-') || last.is_ascii_whitespace();
             // A trailing escape may encode whitespace. The very common escapes of `<`, `>` and `&` do not.

@@ -15,7 +15,6 @@ use memchr::memchr;
 use super::continuation::FirstLine;
 use super::continuation::{ContinuationState, RecordClass};
 use super::json::{ExtraFields, JsonReader, JsonRecord};
-use super::line_prefix;
 use super::settings::ParseFormat;
 use crate::base::event::partition::to_name;
 use crate::base::event::time_resolution::{self, DefaultZone, ZoneState, set_time};
@@ -27,6 +26,7 @@ use crate::pipeline::grammar::formats;
 use crate::pipeline::grammar::formats::python_rich;
 use crate::pipeline::grammar::formats::{FieldValue, LineTime, ParsedLine, logfmt};
 use crate::pipeline::grammar::level_scale::LevelScale;
+use crate::pipeline::grammar::line_prefix;
 use crate::pipeline::grammar::line_shape::{self, trim_end};
 use crate::pipeline::skipping::field_need::FieldNeed;
 
@@ -470,6 +470,13 @@ impl RecordParser {
         }
         if state.prefixed && matches!(cx.format, ParseFormat::Auto) {
             return self.read_prefixed(batch, row, whole, state, zone_state, cx);
+        }
+        if state.syslog_writer != 0 && matches!(cx.format, ParseFormat::Auto | ParseFormat::Named(_)) {
+            let mut lines = batch.text.stored(whole).split(|byte| *byte == b'\n');
+            let mut texts = Vec::from_iter(lines.next());
+            texts.extend(lines.map(|line| line_prefix::split_syslog(line).map_or(line, |(_, text)| text)));
+            let joined = texts.join(&b'\n');
+            whole = batch.text.push(&joined);
         }
         self.read_unprefixed(batch, row, (whole, first), state, zone_state, cx)
     }

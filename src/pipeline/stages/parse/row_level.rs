@@ -1,11 +1,13 @@
 //! The level that the text inside a service's row has by itself.
 
-use super::continuation::ContinuationState;
+use super::continuation::{Arrival, ContinuationState};
 use super::record::{analyse_first_line, level_from_prefix};
 use crate::base::event::{Batch, Cell, Field, Level, RecordField, Row, RowFlags, Span, json};
 use crate::base::lexer::ansi;
-use crate::base::lexer::short_text::split_lines;
+use crate::base::lexer::short_text::{lossy_str, split_lines};
 use crate::pipeline::grammar::formats::{self, ParsedLine, logfmt, own_level, python_rich};
+use crate::pipeline::sources::shared::envelope::fields::Fields;
+use crate::pipeline::sources::shared::envelope::signs::is_applications_record;
 use crate::pipeline::stages::fields::record_fields;
 
 /// A record whose key starts so reports an error of its own, whatever its message quotes.
@@ -22,13 +24,14 @@ fn later_levels(text: &[u8]) -> Vec<Option<Level>> {
     }
     let plain = ansi::stripped(text);
 
+    let arrival = Arrival { is_immediate: true, is_in_timed_log: false };
     let mut parsed = ParsedLine::default();
     let mut lines = split_lines(&plain).map(|line| line.strip_suffix(b"\r").unwrap_or(line)).peekable();
     let levels = std::iter::from_fn(|| {
         let first = lines.next()?;
         let mut state = ContinuationState::begin(first);
         while lines
-            .next_if(|line| state.joins(line, true, || analyse_first_line(first, &mut parsed)))
+            .next_if(|line| state.joins(line, arrival, || analyse_first_line(first, &mut parsed)))
             .is_some()
         {}
 
@@ -48,7 +51,7 @@ pub(super) fn raise(batch: &mut Batch, at: usize, later: Option<Level>) {
 }
 
 /// Gives the JSON records from `first` on that are marked as errors the level of their message, if that is a whole log line.
-/// Many services mark all of stderr so. The record's own level stays as a field.
+/// Many services mark all of stderr so, but no logging library does. The record's own level stays as a field.
 pub(super) fn prefer_lines(batch: &mut Batch, first: usize) {
     for at in first..batch.rows.len() {
         let row = &batch.rows[at];
@@ -68,6 +71,10 @@ pub(super) fn prefer_lines(batch: &mut Batch, first: usize) {
             later_levels(text).into_iter().map(|later| later.unwrap_or(Level::Error)).chain([stated]).max();
         // A field such as `stack` shows a real error, so the row keeps its level.
         if level == row.level || has_error_field(batch, row) {
+            continue;
+        }
+        let record = lossy_str(batch.text.plain(row.raw, &mut Vec::new())).into_owned();
+        if Fields::parse(&record).is_some_and(|fields| is_applications_record(&fields)) {
             continue;
         }
 

@@ -41,6 +41,8 @@ pub struct StreamState {
     pub zone_state: ZoneState,
     /// The scale of its levels.
     pub scale: LevelScale,
+    /// The number of the last line that has started a text record without a time.
+    pub last_untimed: Option<u64>,
     /// The open record, if any. Boxed, because idle streams have none.
     pub buffered: Option<Box<OpenRecordState>>,
     /// The records before the open one that a stack frame may yet join with it, oldest first.
@@ -193,6 +195,7 @@ impl ParseState {
             last_used: self.batches,
             zone_state: ZoneState::default(),
             scale: if is_syslog { LevelScale::Syslog } else { LevelScale::default() },
+            last_untimed: None,
             buffered: None,
             undecided: Vec::new(),
         });
@@ -300,6 +303,8 @@ struct SavedStreamState {
     clock: ZoneState,
     #[serde(default, skip_serializing_if = "LevelScale::is_new")]
     scale: LevelScale,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    last_untimed: Option<u64>,
     held: Option<SavedOpenRecord>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     undecided: Vec<SavedOpenRecord>,
@@ -341,6 +346,8 @@ struct SavedRecordOrigin {
     labels: Vec<(String, String)>,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     envelope: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    prefix: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     wrapping: Option<Wrapping>,
 }
@@ -353,6 +360,7 @@ impl SavedStreamState {
             used: slot.last_used,
             clock: slot.zone_state,
             scale: slot.scale,
+            last_untimed: slot.last_untimed,
             held: slot.buffered.as_deref().map(SavedOpenRecord::from_state),
             undecided: slot.undecided.iter().map(SavedOpenRecord::from_state).collect(),
         }
@@ -369,6 +377,7 @@ impl SavedStreamState {
             last_used: self.used,
             zone_state: self.clock,
             scale: self.scale,
+            last_untimed: self.last_untimed,
             buffered: self.held.map(SavedOpenRecord::into_state).transpose()?.map(Box::new),
             undecided: self
                 .undecided
@@ -429,6 +438,7 @@ impl SavedOpenRecord {
                 image: o.origin.image.clone(),
                 labels: o.origin.labels.clone(),
                 envelope: o.envelope.clone(),
+                prefix: o.prefix.clone(),
                 wrapping: o.wrapping,
             }),
             last_envelope: record.last_envelope.clone(),
@@ -471,6 +481,7 @@ impl SavedOpenRecord {
                     o.envelope,
                 );
                 Arc::make_mut(&mut shared).wrapping = o.wrapping;
+                Arc::make_mut(&mut shared).prefix = o.prefix;
                 shared
             }),
             last_envelope: self.last_envelope,

@@ -11,7 +11,7 @@ use super::origin_hash::origin_hash;
 use crate::base::event::envelope::EnvelopeFields;
 use crate::base::event::{Batch, Nanos, Row, RowFlags, SharedOrigin, is_container_id, json};
 use crate::base::lexer::short_text::lossy_str;
-use crate::pipeline::sources::shared::envelope::sample::rival_messages;
+use crate::pipeline::sources::shared::envelope::guess::rival_messages;
 use crate::pipeline::sources::shared::envelope::sampled_form::SampledForm;
 use crate::pipeline::sources::shared::exports::{Columns, Export, TableLine};
 use crate::pipeline::stages::watch::StepPaths;
@@ -94,12 +94,13 @@ impl UnwrapState {
         self.decisions.iter().map(save).collect()
     }
 
+    /// A prefix is guessed again, because its saved shapes may be those of another version.
     pub(super) fn restore(saved: Vec<SavedDecision>) -> UnwrapState {
         let restore = |SavedDecision { origin, form, is_final, table }| {
             Arc::new(Decision {
                 origin,
+                sample: (!is_final || form.as_ref().is_some_and(SampledForm::has_prefix)).then(Vec::new),
                 form: form.map(Arc::new),
-                sample: (!is_final).then(Vec::new),
                 is_restored: true,
                 table: table.map(Arc::new),
             })
@@ -139,12 +140,20 @@ impl UnwrapState {
 
     /// The form of the batch's log, if that has only one origin.
     pub(super) fn only_form(&self, batch: &Batch) -> Option<&SampledForm> {
-        let [only] = &self.decisions[..] else { return None };
-        if only.form.is_some() && only.origin == origin_hash(&batch.origins[0].origin) {
-            only.form.as_deref()
-        } else {
-            None
-        }
+        if self.decisions.len() == 1 { self.form_of(&batch.origins[0]) } else { None }
+    }
+
+    /// The form that an origin has for itself.
+    pub(super) fn form_of(&self, shared: &SharedOrigin) -> Option<&SampledForm> {
+        let mut decided = self.decisions.iter().filter(|decision| decision.form.is_some());
+        decided.find(|decision| decision.origin == origin_hash(&shared.origin))?.form.as_deref()
+    }
+
+    /// Whether the records of any origin get their message from a field.
+    pub(super) fn fills_messages(&self) -> bool {
+        self.decisions
+            .iter()
+            .any(|decision| decision.form.as_ref().is_some_and(|form| form.message.is_some()))
     }
 }
 

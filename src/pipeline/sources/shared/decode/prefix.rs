@@ -10,7 +10,8 @@
 //!
 //! Colour codes around a name are skipped. If both are present, the time follows the name.
 //!
-//! A name is accepted if it ends in a replica number or hash, or repeats on the next line. One or two lines are
+//! A name is accepted if it ends in a replica number or hash, or repeats on the next line and no log format
+//! explains it. One or two lines are
 //! therefore enough to detect the layout, regardless of earlier lines.
 
 use memchr::memchr;
@@ -19,6 +20,7 @@ use crate::base::event::time::{TimeReader, parse_rfc3339};
 use crate::base::event::{Level, NO_TIME, Nanos, template_of};
 use crate::base::lexer::ansi;
 use crate::mcp::desktop::DesktopClient;
+use crate::pipeline::grammar::formats;
 
 /// Style of the name in a line prefix.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -125,7 +127,8 @@ fn is_plausible(naming: PrefixNaming, found: &[(&[u8], LinePrefix<'_>)]) -> bool
         let same = |two: &[(&[u8], LinePrefix<'_>)]| {
             (two[0].1.name, two[0].1.container) == (two[1].1.name, two[1].1.container)
         };
-        found.windows(2).any(same)
+        // `shop | INFO | text` has a logger's name, which repeats too.
+        found.windows(2).any(same) && !found.iter().any(|(line, _)| formats::has_known_format(line))
     };
     match naming {
         PrefixNaming::None | PrefixNaming::Kubectl | PrefixNaming::Client(_) => true,
@@ -244,7 +247,7 @@ fn stern(line: &[u8]) -> Option<LinePrefix<'_>> {
         return None;
     }
     at = skip_colours(line, at + 1);
-    let container = name_at(line, at)?;
+    let container = name_at(line, at).filter(|_| formats::parse_time_prefix(&line[at..]).is_none())?;
     at = skip_colours(line, at + container.len());
     if container.iter().any(u8::is_ascii_uppercase) || !matches!(line.get(at), Some(b' ') | None) {
         return None;

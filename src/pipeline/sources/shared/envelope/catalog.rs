@@ -87,6 +87,8 @@ pub(crate) struct Form {
     pub text: Option<LazyRegex>,
     /// The start of a text must also match this, because servers write similar lines.
     pub evidence: Option<LazyRegex>,
+    /// Its header is also the start of log formats, which come first.
+    pub yields: bool,
     /// The lines above a text's first record.
     pub title: Option<LazyRegex>,
     /// The fields by which the first record or the header is recognised; `|` separates alternatives.

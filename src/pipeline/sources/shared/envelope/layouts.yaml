@@ -176,9 +176,11 @@ exports:
   # CloudWatch keeps milliseconds, so the microseconds end in 000.
   - name: aws logs tail
     text: '^(?<time>[0-9-]{10}T[0-9:]{8}(?:\.[0-9]{3}000)?\+00:00) (?<logStream>[0-9A-Za-z/][^ :]*)(?: |$)(?<line>.*)'
+    yields: true
     evidence: '(?m)^[^ ]+(?:000\+00:00 |:00 [^ /]+/[^ /]+/|:00 [^ ]+ \{")'
   - name: aws logs tail
     text: '^(?<time>[0-9-]{10}T[0-9:]{8}) (?<line>.*)'
+    yields: true
     evidence: '(?m)^[^ ]+ \{"'
   - name: docker service logs
     text: '^(?<time>[0-9-]{10}T[0-9:.]+Z) (?<container>[0-9A-Za-z_.-]+@[^ ]+) +\| ?(?<line>.*)'

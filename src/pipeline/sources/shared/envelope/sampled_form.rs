@@ -1,4 +1,4 @@
-//! The form that a [sample](super::sample) has shown for the rows of one origin, and its use on a row. A checkpoint saves it.
+//! The form that a [decision](super::precedence) has found for the rows of one origin, and its use on a row. A checkpoint saves it.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -10,28 +10,30 @@ use super::catalog::{CATALOG, Form};
 use super::fields::{Fields, Value};
 use super::layout::{EnvelopeLayout, Part};
 use super::parts::{Parts, to_id};
-use super::place::{LinePlace, prefix_shape};
+use super::place::LinePlace;
+use super::prefix;
 use super::service_prefix::ServicePrefix;
-use super::signs::Signs;
+use super::signs::is_applications_record;
 use super::text_fields::{self, TextFields};
 use super::unwrapper::{OriginNames, Unwrapped, Unwrapper};
 use crate::base::event::envelope::EnvelopeFields;
 use crate::base::event::envelope_marks::LevelClaim;
 use crate::base::event::{Level, OutputStream};
 use crate::base::lexer::export_line::is_whole_export_line;
-use crate::base::lexer::timestamp::LineTime;
+use crate::pipeline::grammar::formats::{self, LineTime, ParsedLine};
 
 /// How the rows of one origin are framed, and which of their fields the sample or the user has chosen. The catalog's names apply
 /// after those.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct SampledForm {
-    /// Either fields, of which a row has one, or one other place.
+    /// Either fields, of which a row has one, or one other place. Empty if the catalog knows it.
     pub lines: Vec<LinePlace>,
-    /// Whether that field is only the best guess for a message, and has shown no log lines.
-    pub is_guessed: bool,
     /// The fields as the user has named them.
     pub named: EnvelopeFields,
+    /// The field with the message, for rows that have no line inside and no message under a usual name.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
     pub time: Option<String>,
     pub level: Option<String>,
     pub server: Option<String>,
@@ -40,7 +42,7 @@ pub(crate) struct SampledForm {
     pub listed: Option<String>,
     /// The levels that envelopes have whatever their lines say, because they stand for the stream.
     pub stream_levels: BTreeSet<Level>,
-    /// The prefixes of the sample's lines, without their digits.
+    /// The [shapes](prefix::guess) of the prefixes that are cut off any line.
     pub prefixes: BTreeSet<Vec<u8>>,
     /// The fields that tell the writers apart, such as a host or a file. Only the lines of one writer are joined.
     pub writer: Vec<String>,
@@ -65,6 +67,8 @@ pub(crate) struct OpenedRow<'a> {
     /// It always has a line: a row without one is its own.
     pub found: Unwrapped<'a>,
     pub time: Option<LineTime>,
+    /// The text before the line, if only a guess has told it from the line.
+    pub prefix: String,
     /// The other fields.
     pub parts: Parts<'a, 'a>,
 }
@@ -99,7 +103,11 @@ impl SampledForm {
             found.line = Some(own.into());
         }
 
-        let mut opened = OpenedRow { found, time, parts };
+        let mut opened = OpenedRow { found, time, parts, prefix: String::new() };
+        if self.has_prefix() {
+            let prefix = row.trim_end_matches(['\r', '\n']).strip_suffix(opened.line());
+            opened.prefix = prefix.unwrap_or_default().to_owned();
+        }
         if let Some(inner) = &self.inner {
             let line = opened.line().to_owned();
             if let Some(inner) = inner.open(&line, unwrapper) {
@@ -137,16 +145,21 @@ impl SampledForm {
         self.lines == [LinePlace::Whole]
     }
 
-    /// The field with the time, if the records are otherwise those of an ordinary log.
-    pub fn lone_time_field(&self) -> Option<&str> {
-        self.time.as_deref().filter(|_| self.is_own_line() && self.level.is_none() && self.server.is_none())
+    /// Whether the line follows a prefix that the server itself may have written.
+    pub fn has_prefix(&self) -> bool {
+        matches!(self.lines[..], [LinePlace::Rest {} | LinePlace::AfterService])
+    }
+
+    /// Whether the records are those of an ordinary log, which only get their time or message from a field.
+    pub fn needs_no_opening(&self) -> bool {
+        self.is_own_line() && self.level.is_none() && self.server.is_none()
     }
 
     /// How an envelope's level ranks against that of its line.
     pub fn claim_of(&self, level: Level) -> LevelClaim {
         if self.named.level.is_some() {
             LevelClaim::Named
-        } else if level >= Level::Warn && !self.stream_levels.contains(&level) {
+        } else if level >= Level::Warn && !self.is_own_line() && !self.stream_levels.contains(&level) {
             LevelClaim::Serious
         } else {
             LevelClaim::Fallback
@@ -159,35 +172,25 @@ impl SampledForm {
         }
 
         let (mut framed, start) = match self.lines.first()? {
-            LinePlace::Field(_) | LinePlace::Whole | LinePlace::AfterHeader => {
-                return text_fields::of_record(row);
+            LinePlace::Whole | LinePlace::AfterHeader => return text_fields::of_record(row),
+            LinePlace::Field(_) => {
+                let record = text_fields::of_record(row)?;
+                let is_spared = self.named.line.is_none() && is_applications_record(&record.fields);
+                return (!is_spared).then_some(record);
             }
             LinePlace::AfterService => {
                 let prefix = ServicePrefix::parse(row.as_bytes())?;
                 let pod = prefix.pod.map_or(Value::Null, Value::text);
-                let fields = Fields::from_iter([(SERVICE, Value::text(prefix.container)), (POD, pod)]);
+                let mut fields = Fields::from_iter([(SERVICE, Value::text(prefix.container)), (POD, pod)]);
+                let mut parsed = ParsedLine::default();
+                formats::parse_line(row.as_bytes(), &mut parsed);
+                fields.merge(text_fields::parsed_values(row, &parsed, prefix.len));
                 (TextFields { fields, time: None }, prefix.len)
             }
-            place @ LinePlace::Rest { .. } => {
-                let (prefix, _) =
-                    place.split(row.as_bytes()).filter(|(prefix, line)| self.is_prefix(prefix, line))?;
-                (text_fields::of_prefix(row, prefix.len()), prefix.len())
-            }
+            LinePlace::Rest {} => prefix::cut(row, &self.prefixes)?,
         };
         framed.fields.insert(REST, Value::text(row.get(start..)?));
         Some(framed)
-    }
-
-    /// Any text can be cut after some words. A line without the prefix must stay whole, or it may seem blank.
-    fn is_prefix(&self, prefix: &[u8], line: &[u8]) -> bool {
-        let is_known = || {
-            self.prefixes.is_empty()
-                || self.prefixes.iter().any(|known| prefix_shape(prefix).eq(known.iter().copied()))
-        };
-        if line.trim_ascii().is_empty() {
-            return is_known();
-        }
-        self.prefixes.len() > 1 || is_known() || Signs::of(line).score() > 0
     }
 
     fn resolved(&self) -> &Resolved {
@@ -198,12 +201,7 @@ impl SampledForm {
                 LinePlace::Field(name) => name.clone(),
                 _ => REST.to_owned(),
             });
-            // A guess stands in for a usual name that the sample has lacked, and that a later row may have.
-            if self.is_guessed {
-                layout.fall_back(Part::Line, lines);
-            } else {
-                layout.prefer(Part::Line, lines);
-            }
+            layout.prefer(Part::Line, lines);
             if self.named.level.is_none() {
                 layout.fall_back(Part::Level, self.level.clone());
             } else {
@@ -235,10 +233,11 @@ impl OpenedRow<'_> {
 
     /// Takes over the parts of the envelope that was the line. Its time and level are nearer to the server, and count first.
     fn adopt(&mut self, inner: OpenedRow<'_>) {
-        let OpenedRow { found, time, parts } = inner;
+        let OpenedRow { found, time, parts, prefix } = inner;
+        self.prefix += &prefix;
         self.time = time.or(self.time);
         self.found.line = found.line.map(|line| Cow::Owned(line.into_owned()));
-        self.found.writer = self.found.writer.rotate_left(1) ^ found.writer;
+        self.found.writer ^= found.writer.rotate_left(1);
         if found.level > self.found.level || self.found.level < Some(Level::Warn) && found.level.is_some() {
             self.found.level = found.level;
             self.found.written_level = found.written_level.map(Value::into_owned);
@@ -303,24 +302,23 @@ fn open_object(cell: &mut Value<'_>) {
 
 #[cfg(test)]
 mod tests {
-    use super::super::place::Padding;
     use super::*;
 
     #[test]
     fn a_line_keeps_its_indentation_and_loses_its_line_end() {
         let field = |name: &str| LinePlace::Field(name.to_owned());
-        let rest = |separator, count| LinePlace::Rest { separator, count, padding: Padding::One };
         for (place, record, line) in [
             (field("a.b.c"), r#"{"a":{"x":1},"a.b":{"c":"  at f()\r\n"}}"#, Some("  at f()")),
             (field("a"), r#"{"a":"C:\\n"}"#, Some(r"C:\n")),
             (field("a"), r#"{"a":"x"}{"a":"y"}"#, None),
             (field("text"), r#"host=h text="say \"a\"""#, Some(r#"say "a""#)),
-            (rest(b' ', 2), "web-1   h   at f()", Some("  at f()")),
-            (rest(b' ', 2), "web-1 h", Some("")),
-            (rest(b'|', 1), "web-1 |   at f()", Some("  at f()")),
-            (rest(b'|', 2), "web-1 | a", None),
+            (LinePlace::Rest {}, "web-1 h   at f()", Some("  at f()")),
+            (LinePlace::Rest {}, "web-12 h", Some("")),
+            (LinePlace::Rest {}, "any other words", None),
+            (LinePlace::Rest {}, "db | 2026-03-10 03:00:00 INFO up", Some("2026-03-10 03:00:00 INFO up")),
         ] {
-            let form = SampledForm { lines: vec![place], ..SampledForm::default() };
+            let prefixes = BTreeSet::from([b"web-0 h ".to_vec()]);
+            let form = SampledForm { lines: vec![place], prefixes, ..SampledForm::default() };
             let opened = form.open(record, &mut Unwrapper::default());
             assert_eq!(opened.as_ref().map(OpenedRow::line), line, "{record}");
         }

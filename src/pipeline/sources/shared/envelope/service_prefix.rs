@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use super::sample::Sample;
+use super::signs::Signs;
 use crate::base::event::Level;
 use crate::pipeline::grammar::line_shape::is_call_frame;
 use crate::pipeline::sources::shared::decode::owner_of_pod;
@@ -49,21 +51,19 @@ fn is_name(name: &str) -> bool {
         && Level::parse(name.as_bytes()).is_none()
 }
 
-/// Whether the names before some lines are servers. A program may put its own name, a thread or a component there, but
-/// hardly several of them before a header that has a time. `is_timed` is asked about the text after a prefix.
-pub(super) fn names_servers(sample: &[&[u8]], is_timed: impl Fn(&[u8]) -> bool) -> bool {
-    let is_in_sample = |start: &&&str| sample.iter().any(|line| line.starts_with(start.as_bytes()));
-    if OWN_LINES.iter().filter(is_in_sample).count() > 1 {
-        return true;
-    }
-
-    let found = Vec::from_iter(sample.iter().filter_map(|line| Some((*line, ServicePrefix::parse(line)?))));
+/// Whether the names in brackets are servers. A program may put its own name, a thread or a component there, but hardly several of
+/// them before a header with a time and a level.
+pub(super) fn is_skaffolds_log(sample: &Sample) -> bool {
+    let is_in_sample = |start: &&&str| sample.rows.iter().any(|row| row.text.starts_with(start.as_bytes()));
+    let found =
+        Vec::from_iter(sample.rows.iter().filter_map(|row| Some((row, ServicePrefix::parse(&row.text)?))));
     let has_pod = found.iter().any(|(_, prefix)| prefix.pod.is_some_and(|pod| owner_of_pod(pod) != pod));
-    let names = BTreeSet::from_iter(found.iter().map(|(_, prefix)| prefix.container));
-    let has_bare_trace = sample.iter().any(|line| is_call_frame(line) || line.starts_with(b"Traceback ("));
-    let is_one_program = has_bare_trace
-        || names.iter().any(|name| matches!(*name, "main" | "stdout" | "stderr") || name.contains("thread"));
-    let has_headers = found.iter().any(|(line, prefix)| is_timed(&line[prefix.len..]));
+    let has_headers = found.iter().any(|(row, prefix)| Signs::of(&row.text[prefix.len..]).has_whole_header());
 
-    2 * found.len() > sample.len() && (has_pod || names.len() > 1 && has_headers && !is_one_program)
+    let names = BTreeSet::from_iter(found.iter().map(|(_, prefix)| prefix.container));
+    let is_one_program = names.len() < 2
+        || sample.count(|row| is_call_frame(&row.text) || row.text.starts_with(b"Traceback (")) > 0
+        || names.iter().any(|name| matches!(*name, "main" | "stdout" | "stderr") || name.contains("thread"));
+    OWN_LINES.iter().filter(is_in_sample).count() > 1
+        || 2 * found.len() > sample.rows.len() && (has_pod || has_headers && !is_one_program)
 }

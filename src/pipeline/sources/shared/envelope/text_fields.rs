@@ -1,14 +1,15 @@
-//! Gives a row of text named values: those of a JSON or logfmt record, or of the prefix before a line.
+//! Gives a row of text named values: those of a JSON or logfmt record, or of a service's header.
 
 use std::ops::Range;
 
 use super::catalog::{FORM_MEMBER, Form};
 use super::fields::{Fields, Value};
-use super::place::SEPARATORS;
+use super::signs::is_applications_record;
 use super::text_header::{fields_of, without_colours};
 use crate::base::lexer::escape::unescape_into;
 use crate::base::lexer::short_text::lossy_str;
-use crate::pipeline::grammar::formats::{self, FieldValue, LineTime, ParsedLine, logfmt, parse_time_prefix};
+use crate::pipeline::grammar::formats::{FieldValue, LineTime, ParsedLine, logfmt};
+use crate::pipeline::grammar::key_aliases::{KeyRole, role};
 
 /// The depth up to which members are searched.
 const MAX_DEPTH: usize = 6;
@@ -34,13 +35,19 @@ pub(super) fn of_form<'a>(row: &'a str, form: &Form) -> Option<Fields<'a>> {
 
     let mut fields = of_record(row)?.fields;
     let is_framed = fields.take_member(FORM_MEMBER).is_some();
-    (is_framed || form.json.as_deref() == Some("")).then_some(fields)
+    let is_foreign = || is_applications_record(&fields) && !form.fits(&fields);
+    (is_framed || form.json.as_deref() == Some("") && !is_foreign()).then_some(fields)
 }
 
 /// The values of a JSON or logfmt record. The message of the latter is called `msg`.
 pub(super) fn of_record(row: &str) -> Option<TextFields<'_>> {
     if row.starts_with('{') {
-        let Value::Object(fields) = Value::parse_leniently(row)? else { return None };
+        let Value::Object(mut fields) = Value::parse_leniently(row)? else { return None };
+        let labelled =
+            fields.iter().find_map(|(key, list)| Some((format!("{key}.level"), level_label(list)?)));
+        if let Some((name, level)) = labelled {
+            fields.insert(name, Value::text(level));
+        }
         return Some(TextFields { fields, time: None });
     }
 
@@ -55,6 +62,20 @@ pub(super) fn of_record(row: &str) -> Option<TextFields<'_>> {
         fields.insert("msg", if is_escaped { unescaped(text) } else { Value::text(text) });
     }
     Some(TextFields { fields, time: parsed.time })
+}
+
+/// The level in a list of labels: `{"name":"level","value":"error"}`, `"level:error"` or `"level=error"`.
+fn level_label(list: &Value<'_>) -> Option<String> {
+    let Value::Array(labels) = list else { return None };
+    labels.iter().find_map(|label| {
+        let (name, value) = match label {
+            Value::Object(pair) => {
+                (pair.get("name").or(pair.get("key"))?.as_str()?, pair.get("value")?.as_str()?)
+            }
+            text => text.as_str()?.split_once([':', '='])?,
+        };
+        matches!(role(name.as_bytes()), Some(KeyRole::Level(0..3))).then(|| value.to_owned())
+    })
 }
 
 fn unescaped(text: &str) -> Value<'static> {
@@ -98,38 +119,8 @@ pub(crate) fn text_of(record: &[u8], name: &str) -> Option<String> {
     }
 }
 
-/// The values before the line that begins at `start`. Words that no parser knows are the field `prefix`.
-pub(super) fn of_prefix(row: &str, start: usize) -> TextFields<'_> {
-    let bytes = row.as_bytes();
-    let mut parsed = ParsedLine::default();
-    let has_header = logfmt::parse_line(bytes, false, &mut parsed) || formats::parse_line(bytes, &mut parsed);
-    let mut fields = if has_header { parsed_values(row, &parsed, start) } else { Fields::default() };
-
-    let mut words = (0..start).filter(|at| *at == 0 || !bytes[at - 1].is_ascii_alphanumeric());
-    let found = words.find_map(|at| Some((at, parse_time_prefix(&bytes[at..start])?)));
-    let (time, place) = found.map(|(at, (time, length))| (time, at..at + length)).unzip();
-    let place = place.unwrap_or_default();
-
-    let is_separator =
-        |sign: char| sign == '[' || u8::try_from(sign).is_ok_and(|sign| SEPARATORS.contains(&sign));
-    let rest = [&bytes[..place.start], &bytes[place.end..start]].join(&b' ');
-    let rest = lossy_str(&rest);
-    let mut others = Vec::new();
-    for word in rest.split_ascii_whitespace().map(|word| word.trim_matches(is_separator)) {
-        match word {
-            "" => {}
-            "stdout" | "stderr" => fields.insert("stream", Value::text(word.to_owned())),
-            _ => others.push(word),
-        }
-    }
-    if !has_header || parsed.message.start != start || fields.is_empty() {
-        fields.insert("prefix", Value::text(others.join(" ")));
-    }
-    TextFields { fields, time }
-}
-
 /// The level, the logger and the fields that a parser has found in the first `end` bytes of a row.
-fn parsed_values<'a>(row: &'a str, parsed: &ParsedLine, end: usize) -> Fields<'a> {
+pub(super) fn parsed_values<'a>(row: &'a str, parsed: &ParsedLine, end: usize) -> Fields<'a> {
     let text = |range: &Range<usize>| row.get(range.clone()).filter(|_| range.end <= end);
     let to_value = |value: &FieldValue| match value {
         FieldValue::Text(range) => text(range).map(Value::text),
@@ -153,4 +144,20 @@ fn parsed_values<'a>(row: &'a str, parsed: &ParsedLine, end: usize) -> Fields<'a
             .map(|name| ("logger", Value::text(name))),
     );
     all.into_iter().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    proptest::proptest! {
+        #![proptest_config(crate::base::lexer::seeded())]
+
+        #[test]
+        fn every_listed_value_has_a_text(record in r#"([{}":, =|a.\\n]|"a":){0,16}"#) {
+            for (name, _) in flat_values(record.as_bytes()) {
+                assert!(text_of(record.as_bytes(), &name).is_some(), "{name}");
+            }
+        }
+    }
 }

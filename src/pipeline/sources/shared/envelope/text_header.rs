@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-use regex::Regex;
+use regex::{Captures, Regex};
 
 use super::catalog::Form;
 use super::fields::{Fields, Value};
-use crate::base::event::Level;
+use crate::base::event::is_container_id;
 use crate::base::lexer::ansi;
 use crate::base::lexer::short_text::lossy_str;
+use crate::pipeline::grammar::formats::has_known_format;
 
 /// The lines that may precede an export, such as a prompt or a command's messages.
 pub(crate) const MAX_LEADING_LINES: usize = 3;
@@ -43,15 +44,17 @@ pub(crate) fn fits(head: &str, pattern: &Regex, form: &Form) -> bool {
     let all: Option<Vec<_>> =
         lines.filter(|line| line.starts_with(date)).map(|line| pattern.captures(line)).collect();
     let Some(all) = all else { return false };
-    // A server's own line has a level or any word where these have the name of a stream, which repeats or has an id.
-    let streams = Vec::from_iter(
-        all.iter().filter_map(|found| Some((found.name("logStream")?.as_str(), &found["line"]))),
-    );
-    let repeat = 3 * BTreeSet::from_iter(streams.iter().map(|(name, _)| name)).len() <= streams.len();
-    streams.iter().all(|(name, line)| {
-        Level::parse(name.as_bytes()).is_none()
-            && (repeat || line.starts_with('{') || !name.chars().all(char::is_alphabetic))
-    }) && form.evidence.as_ref().is_none_or(|evidence| evidence.get().is_match(head))
+    // A known format has a host or a logger where these have the name of a stream, which has a slash, repeats or has an id.
+    let streams = Vec::from_iter(all.iter().filter_map(|found| Some(found.name("logStream")?.as_str())));
+    let repeat = 3 * BTreeSet::from_iter(&streams).len() <= streams.len();
+    let is_row = |found: &Captures<'_>| {
+        let stream = found.name("logStream").map(|name| name.as_str());
+        let is_word = stream.is_some_and(|name| name.chars().all(char::is_alphabetic));
+        stream.is_some_and(|name| name.contains('/') || is_container_id(name))
+            || !(form.yields && has_known_format(found[0].as_bytes()))
+                && (!is_word || repeat || found["line"].starts_with('{'))
+    };
+    all.iter().all(is_row) && form.evidence.as_ref().is_none_or(|evidence| evidence.get().is_match(head))
 }
 
 /// The parts of a line's header, and its rest as `line`.

@@ -88,7 +88,7 @@ pub(super) fn detect(head: &[u8], named: &EnvelopeFields) -> Option<Export> {
         export.decide_roles(&sample, named);
         let form = &export.form;
         let has_line =
-            export.roles.as_ref().is_some_and(|roles| !roles.lines.is_empty() && !roles.is_guessed);
+            export.roles.as_ref().is_some_and(|roles| !roles.lines.is_empty() && roles.message.is_none());
         let has_text = sample.has(form, Part::Line);
         let is_log = if form.table {
             sample.has_time(form) && (has_text || sample.has(form, Part::Level)) || named.line.is_some()

@@ -1,7 +1,7 @@
 //! Multiline rules for lines with a [prefix](line_prefix).
 
-use super::super::line_prefix::{self, after_progress_bar, is_own_record, split_server};
-use super::{ContinuationState, FirstLine, Phase, RecordClass};
+use super::{Arrival, ContinuationState, FirstLine, Phase, RecordClass};
+use crate::pipeline::grammar::line_prefix::{self, after_progress_bar, is_own_record, split_server};
 use crate::pipeline::grammar::line_shape::{indent, is_documented_tool_line};
 use crate::pipeline::stages::extract::phrases::begins_with_phrase;
 
@@ -24,6 +24,32 @@ impl ContinuationState {
             }
         }
         state
+    }
+
+    /// Like [`ContinuationState::begin`], for the text of a syslog file's line. Only a crash has rules of its own there.
+    #[inline(never)]
+    pub(super) fn begin_in_syslog(writer: &[u8], text: &[u8]) -> ContinuationState {
+        let state = ContinuationState::begin_bare(text);
+        let state = if state.is_crash() { state } else { ContinuationState::default() };
+        ContinuationState { syslog_writer: server_hash(writer), ..state }
+    }
+
+    /// Each line of a syslog file is a record, unless it is part of a stack trace that the same process prints.
+    #[inline(never)]
+    pub(super) fn joins_in_syslog(
+        &mut self,
+        writer: &[u8],
+        text: &[u8],
+        first_line: &mut dyn FnMut() -> FirstLine,
+    ) -> bool {
+        let mut next = *self;
+        let joins = self.syslog_writer == server_hash(writer)
+            && next.joins_by_rules(text, Arrival::default(), first_line)
+            && next.is_crash();
+        if joins {
+            *self = next;
+        }
+        joins
     }
 
     /// Returns the part of `line` that the rules examine, or `None` if the prefix shows that it starts a record.

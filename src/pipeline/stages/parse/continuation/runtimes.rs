@@ -141,7 +141,7 @@ impl ContinuationState {
             && (BEAM_LABELS.iter().any(|label| line.starts_with(label.as_bytes()))
                 || line.starts_with(b"Client ") && (line.ends_with(b" is alive") || line.ends_with(b" is dead"))
                 // The exception's message may have several lines before the indented frames.
-                || self.runtime == Runtime::Beam && self.texts == 0 && !line.starts_with(b"** ") && self.joins_weakly(line, line[0], true))
+                || self.runtime == Runtime::Beam && self.texts == 0 && !line.starts_with(b"** ") && self.joins_weakly(line, true))
     }
 }
 

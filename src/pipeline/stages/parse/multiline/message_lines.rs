@@ -104,7 +104,8 @@ impl MultilineBatch<'_> {
             let row = self.push_as_line(&mut record);
             let first_line = row.raw.slice(0, record.first_len as usize);
             self.keep_envelope(slot, &Row { raw: first_line, ..row });
-            self.scratch.open[slot].joined_rows.append(record.joined_rows);
+            let open = &mut self.scratch.open[slot];
+            open.joined_rows.append(record.joined_rows, open.bytes + 1);
             self.append_line(slot, &row);
         }
     }

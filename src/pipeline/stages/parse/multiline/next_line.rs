@@ -1,12 +1,15 @@
 //! Asks the multiline rules, automatic or configured, whether the text of a line continues the open record.
 
 use super::super::Parse;
+use super::super::continuation::Arrival;
 use super::super::record::analyse_first_line;
+use super::super::state::StreamState;
 use super::join_decision::JoinDecision;
 use super::open_record::OpenRecord;
 use super::plain_view::plain_view;
 use crate::base::event::{Nanos, Row, SECOND, Text};
-use crate::pipeline::grammar::formats::ParsedLine;
+use crate::pipeline::grammar::formats::{ParsedLine, parse_time_prefix};
+use crate::pipeline::grammar::line_shape::is_documented_tool_line;
 
 /// Lines within this interval count as written together. The parts of one write reach the container engine microseconds
 /// apart.
@@ -17,6 +20,9 @@ pub(super) const JOIN_TIMEOUT: Nanos = SECOND;
 
 /// The join timeout for engine times with whole-second precision.
 const COARSE_JOIN_TIMEOUT: Nanos = 3 * SECOND;
+
+/// After this many lines, a record without a time, such as a banner, says nothing about its log any more.
+const TIMED_LINES: u64 = 100;
 
 fn join_timeout(last: Nanos) -> Nanos {
     if last % SECOND == 0 { COARSE_JOIN_TIMEOUT } else { JOIN_TIMEOUT }
@@ -46,7 +52,13 @@ impl NextLine<'_> {
 
     /// Whether it continues the record in time and in its text. The automatic rules then note it in the record's state.
     #[inline(always)]
-    pub(super) fn continues(&self, parse: &Parse, open: &mut OpenRecord, parsed: &mut ParsedLine) -> bool {
+    pub(super) fn continues(
+        &self,
+        parse: &Parse,
+        stream: &StreamState,
+        open: &mut OpenRecord,
+        parsed: &mut ParsedLine,
+    ) -> bool {
         if !open.live {
             return false;
         }
@@ -60,7 +72,9 @@ impl NextLine<'_> {
         }
 
         let state = open.state.as_mut().expect("an open record has a state");
-        state.joins(self.view, delay <= SAME_WRITE_WINDOW, || {
+        let is_in_timed_log =
+            stream.last_untimed.is_none_or(|seq| seq.abs_diff(self.row.key.seq) > TIMED_LINES);
+        state.joins(self.view, Arrival { is_immediate: delay <= SAME_WRITE_WINDOW, is_in_timed_log }, || {
             let mut scratch = Vec::new();
             let first = match &open.buffered {
                 Some(held) => {
@@ -75,6 +89,17 @@ impl NextLine<'_> {
             };
             analyse_first_line(&first, parsed)
         })
+    }
+
+    /// Whether it is text that does not start with a time. Documents and tool lines may be in any log.
+    #[inline(always)]
+    pub(super) fn is_untimed(&self) -> bool {
+        match self.view {
+            [] | [b'0'..=b'9' | b'{', ..] | [b'[', b'0'..=b'9', ..] => false,
+            [b'[' | b'A'..=b'Z', b'A'..=b'Z', b'A'..=b'Z', ..] => true,
+            [b'[' | b'A'..=b'Z', ..] => parse_time_prefix(self.view).is_none(),
+            text => !is_documented_tool_line(text),
+        }
     }
 
     /// Whether a configured rule makes it the last line of its record.

@@ -33,13 +33,11 @@ impl OriginSearch {
             start = *self.first_by_hash.get(&hash(wanted))?;
         }
 
-        let found = origins[start..].iter().position(|own| {
-            own.wrapping == wanted.wrapping && own.envelope == wanted.envelope && own.origin == wanted.origin
-        });
+        let found = origins[start..].iter().position(|own| own.is_same_row(wanted));
         found.map(|at| start + at)
     }
 }
 
 fn hash(shared: &SharedOrigin) -> u64 {
-    writer_hash(shared) ^ xxh3_64(shared.envelope.as_bytes())
+    writer_hash(shared) ^ xxh3_64(shared.envelope.as_bytes()) ^ xxh3_64(shared.prefix.as_bytes()) << 1
 }

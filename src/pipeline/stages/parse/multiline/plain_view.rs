@@ -4,9 +4,9 @@ use std::borrow::Cow;
 
 use memchr::memchr;
 
-use super::super::line_prefix::starts_with_progress;
 use crate::base::lexer::ansi::{self, ESC};
 use crate::base::lexer::literals;
+use crate::pipeline::grammar::line_prefix::{split_syslog, starts_with_progress};
 use crate::pipeline::grammar::line_shape::is_documented_tool_line;
 
 /// Returns the line for the multiline rules: without ANSI codes, and unescaped if escapes could affect the result.
@@ -16,36 +16,20 @@ pub(super) fn multiline_view<'a>(
     has_ansi: bool,
     scratch: &'a mut Vec<u8>,
 ) -> Cow<'a, [u8]> {
-    if escaped {
-        // The result must not depend on other lines in the batch.
-        let has_ansi = has_ansi && literals::find(stored, b"\\u001").is_some();
-        // Most lines are dates, documents or tool calls, for which the first bytes suffice.
-        let prefix_suffices = match stored.first() {
-            None => true,
-            Some(b'0'..=b'9') => !starts_with_progress(stored),
-            Some(b'{') => stored.ends_with(b"}"),
-            Some(b't') => is_documented_tool_line(stored),
-            _ => false,
-        };
-        let plain = prefix_suffices && !has_ansi && !may_end_with_escaped_space(stored);
-        if !plain && memchr(b'\\', stored).is_some() {
-            scratch.clear();
-            crate::base::event::escape::unescape_into(stored, scratch);
-            if has_ansi && memchr(ESC, scratch).is_some() {
-                let mut clean = Vec::with_capacity(scratch.len());
-                ansi::strip_into(scratch, &mut clean);
-                return Cow::Owned(clean);
-            }
-            return Cow::Borrowed(scratch);
-        }
+    // The result must not depend on other lines in the batch.
+    let has_ansi = has_ansi && (!escaped || literals::find(stored, b"\\u001").is_some());
+    // Most lines are dates, documents or tool calls, for which the first bytes suffice.
+    let start_suffices = || match stored.first() {
+        None => true,
+        Some(b'0'..=b'9') => !starts_with_progress(stored) && split_syslog(stored).is_none(),
+        Some(b'{') => stored.ends_with(b"}"),
+        Some(b't') => is_documented_tool_line(stored),
+        _ => false,
+    };
+    if !has_ansi && (!escaped || start_suffices() && !may_end_with_escaped_space(stored)) {
         return Cow::Borrowed(stored);
     }
-    if has_ansi && memchr(ESC, stored).is_some() {
-        scratch.clear();
-        ansi::strip_into(stored, scratch);
-        return Cow::Borrowed(scratch);
-    }
-    Cow::Borrowed(stored)
+    plain_view(stored, escaped, has_ansi, scratch)
 }
 
 /// Whether the text ends with an escape that may encode trailing whitespace.
@@ -70,5 +54,10 @@ pub(super) fn plain_view<'a>(
         }
         return Cow::Borrowed(scratch);
     }
-    multiline_view(stored, false, has_ansi, scratch)
+    if has_ansi && memchr(ESC, stored).is_some() {
+        scratch.clear();
+        ansi::strip_into(stored, scratch);
+        return Cow::Borrowed(scratch);
+    }
+    Cow::Borrowed(stored)
 }

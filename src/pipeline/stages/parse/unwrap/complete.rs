@@ -1,5 +1,7 @@
 //! Gives each parsed record what its envelope has beside the line.
 
+use std::sync::Arc;
+
 use super::super::record::level_of_fields;
 use super::super::row_level;
 use super::super::state::ParseState;
@@ -20,7 +22,8 @@ pub(in super::super) fn complete(
     zone: Option<DefaultZone>,
 ) {
     if let Some(form) = state.unwrap.only_form(batch)
-        && let Some(name) = form.lone_time_field()
+        && form.needs_no_opening()
+        && let Some(name) = &form.time
     {
         for at in first..batch.rows.len() {
             let mut row = batch.rows[at];
@@ -31,6 +34,9 @@ pub(in super::super) fn complete(
             set_time(batch, &mut row, time, &mut state.envelope_clock, zone);
             batch.rows[at] = row;
         }
+    }
+    if state.unwrap.fills_messages() {
+        fill_messages(state, batch, first);
     }
     if batch.origins.iter().all(|origin| origin.wrapping.is_none() && origin.envelope.is_empty()) {
         return;
@@ -48,6 +54,30 @@ pub(in super::super) fn complete(
         }
         if batch.rows[at].level.is_none() && !batch.origin(&row).envelope.is_empty() {
             batch.rows[at].level = level_of_fields(batch, &batch.rows[at]);
+        }
+        if !batch.origin(&row).prefix.is_empty() {
+            let whole = [batch.origin(&row).prefix.as_bytes(), batch.text.stored(row.raw)].concat();
+            batch.rows[at].raw = batch.text.push(&whole);
+        }
+    }
+    // A later `parse` finds the prefixes in the text.
+    for origin in batch.origins.iter_mut().filter(|origin| !origin.prefix.is_empty()) {
+        Arc::make_mut(origin).prefix.clear();
+    }
+}
+
+/// Gives each JSON record that has no message the text in the field that its log's form names. The field stays.
+fn fill_messages(state: &ParseState, batch: &mut Batch, first: usize) {
+    let names =
+        Vec::from_iter(batch.origins.iter().map(|origin| state.unwrap.form_of(origin)?.message.as_ref()));
+    for at in first..batch.rows.len() {
+        let row = batch.rows[at];
+        if let Some(name) = names[usize::from(row.origin)]
+            && is_record(&row)
+            && batch.text.stored(row.message).starts_with(b"{")
+            && let Some(Cell::Text(text)) = batch.cell_of(batch.own_value(&row, name.as_bytes()))
+        {
+            batch.rows[at].message = text;
         }
     }
 }

@@ -44,8 +44,8 @@ pub(in super::super) fn split(parse: &Parse, unwrap: &Unwrap, state: &mut ParseS
     let orders = &mut state.envelope_clock.date_orders;
     *orders = orders.common(given).unwrap_or(given);
 
-    // Records that lack only their time get it after their one parse.
-    if let Some(form) = state.unwrap.only_form(batch).filter(|form| form.lone_time_field().is_some()) {
+    // Records that lack only their time or message get it after their one parse.
+    if let Some(form) = state.unwrap.only_form(batch).filter(|form| form.needs_no_opening()) {
         batch.layout = Some(form.describe());
         return;
     }
@@ -98,10 +98,16 @@ impl Splitter {
         let Some(mut opened) = form.open(row, &mut self.unwrapper) else {
             // A line without a header belongs to the last one.
             match (with_headers, state.unwrap.last_header.clone()) {
-                (Some(_), Some((last, time))) => {
-                    lend(batch, at, &last, last.wrapping, last.envelope.clone(), time)
-                }
+                (Some(_), Some((last, time))) => lend(batch, at, SharedOrigin::clone(&last), time),
                 (Some(listed), None) if is_title(listed, row) => set_line(batch, at, Span::EMPTY),
+                // A line that stays whole may start a record that lines with the prefix continue.
+                _ if form.has_prefix() => {
+                    let line = batch.text.make_plain(batch.rows[at].raw);
+                    set_line(batch, at, line);
+                    let wrapping = Some(Wrapping::Envelope(EnvelopeMarks::default()));
+                    let own = SharedOrigin { wrapping, ..batch.origin(&batch.rows[at]).clone() };
+                    lend(batch, at, own, NO_TIME);
+                }
                 _ => {}
             }
             return;
@@ -112,6 +118,7 @@ impl Splitter {
         let mut clock = Row { engine_time: NO_TIME, timestamp: NO_TIME, ..Row::default() };
         set_time(batch, &mut clock, opened.time, &mut state.envelope_clock, zone);
         let time = clock.timestamp;
+        let prefix = std::mem::take(&mut opened.prefix);
 
         let (server, marks, envelope) = if form.listed.is_some() && is_counted(state, form, &opened) {
             let mut line = Vec::new();
@@ -140,7 +147,8 @@ impl Splitter {
             let is_message = !form.prefixes.is_empty()
                 && opened.line().starts_with('{')
                 && opened.line().contains("\"jsonrpc\"");
-            let stream = if is_message { OutputStream::Stderr } else { found.stream };
+            let has_stream = found.stream != OutputStream::None;
+            let stream = if is_message && has_stream { OutputStream::Stderr } else { found.stream };
             let marks = EnvelopeMarks {
                 writer: (found.writer ^ stream as u64) as u32,
                 stream: found.stream,
@@ -152,7 +160,8 @@ impl Splitter {
             (self.server_of(&found.origin, batch, at, form), marks, opened.into_envelope())
         };
 
-        lend(batch, at, &server, Some(Wrapping::Envelope(marks)), envelope, time);
+        let wrapping = Some(Wrapping::Envelope(marks));
+        lend(batch, at, SharedOrigin { envelope, wrapping, prefix, ..SharedOrigin::clone(&server) }, time);
         if with_headers.is_some() {
             state.unwrap.last_header = batch.origins.last().map(|origin| (origin.clone(), time));
         }
@@ -220,19 +229,9 @@ fn set_line(batch: &mut Batch, at: usize, line: Span) {
 }
 
 /// Gives a row the origin and the time of an envelope. That time acts like a container engine's, unless the row has one.
-fn lend(
-    batch: &mut Batch,
-    at: usize,
-    server: &SharedOrigin,
-    wrapping: Option<Wrapping>,
-    envelope: String,
-    time: Nanos,
-) {
-    let is_last = batch.origins.last().is_some_and(|last| {
-        last.wrapping == wrapping && last.envelope == envelope && last.origin == server.origin
-    });
-    if !is_last {
-        batch.origins.push(Arc::new(SharedOrigin { envelope, wrapping, ..server.clone() }));
+fn lend(batch: &mut Batch, at: usize, origin: SharedOrigin, time: Nanos) {
+    if !batch.origins.last().is_some_and(|last| last.is_same_row(&origin)) {
+        batch.origins.push(Arc::new(origin));
     }
 
     let row = &mut batch.rows[at];

@@ -12,15 +12,12 @@ use crate::pipeline::stages::watch::StepPaths;
 
 /// Returns the name of such a field. The sample's `rows` have this form.
 pub(super) fn find(needed: &StepPaths, form: &SampledForm, rows: &[&[u8]]) -> Option<String> {
+    let needed = needed.lock();
+    if needed.hides_others && form.message.is_some() {
+        return form.message.clone();
+    }
     if form.is_own_line() {
         return None;
-    }
-    let needed = needed.lock();
-    if let [LinePlace::Field(name)] = &form.lines[..]
-        && form.is_guessed
-        && needed.hides_others
-    {
-        return Some(name.clone());
     }
 
     let is_built_in = |path: &FieldPath| {

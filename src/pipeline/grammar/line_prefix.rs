@@ -1,9 +1,10 @@
-//! Text before a record on the same line: a gateway's server name, a progress bar, or indentation.
+//! Text before a record on the same line: a gateway's server name, syslog's header, a progress bar, or indentation.
 //!
-//! The multiline rules and the log formats see the line without it. The raw record keeps it.
+//! The multiline rules see the line without it, and so do the log formats, unless it is syslog's. The raw record keeps it.
 
 use memchr::{memchr, memmem, memrchr};
 
+use crate::base::event::Level;
 use crate::pipeline::grammar::formats::{self, LineTime};
 use crate::pipeline::grammar::line_shape::{is_documented_tool_line, is_exception};
 
@@ -24,6 +25,26 @@ pub fn split_server(line: &[u8]) -> Option<(&[u8], &[u8])> {
         (name, [b':']) => Some((name, &[])),
         _ => None,
     }
+}
+
+/// Splits `Mar 28 06:21:01 HOST TAG: text`, or the same with a process id after a time with an offset, into writer and text.
+#[inline(always)]
+pub fn split_syslog(line: &[u8]) -> Option<(&[u8], &[u8])> {
+    let start = line.first_chunk::<27>()?;
+    let has_month = start[9] == b':' && start[3] == b' ' && start[0].is_ascii_uppercase();
+    let has_offset =
+        start[10] == b'T' && (matches!(start[19], b'+' | b'-') || matches!(start[26], b'+' | b'-'));
+    if has_month || has_offset { split_writer(line, has_offset) } else { None }
+}
+
+#[inline(never)]
+fn split_writer(line: &[u8], needs_pid: bool) -> Option<(&[u8], &[u8])> {
+    let rest = &line["Mar 28 06:21:01".len()..];
+    let rest = &rest[memchr(b' ', rest)? + 1..];
+    let mut words = rest.splitn(3, |byte| *byte == b' ');
+    let (host, tag) = (words.next()?, words.next()?);
+    let is_tag = tag.ends_with(if needs_pid { b"]:" } else { b":" }) && Level::parse(host).is_none();
+    is_tag.then(|| (&rest[..host.len() + tag.len()], words.next().unwrap_or_default()))
 }
 
 /// Whether a line that starts with a digit starts with progress: `45%` or `3/10 `.
@@ -76,7 +97,7 @@ fn is_report(text: &[u8]) -> bool {
         || [&b"Error: "[..], b"Traceback (most", b"panic: "].iter().any(|start| text.starts_with(start))
 }
 
-/// Whether text after indentation is a record of its own: it has a date and a level, or is JSON with a level.
+/// Whether a text is a record of its own, whatever precedes it: it has a date and a level, or is JSON with a level.
 pub fn is_own_record(text: &[u8]) -> bool {
     let is_candidate = match text {
         [b'0'..=b'9' | b'[', ..] => {
