@@ -106,6 +106,7 @@ mod prometheus;
 mod proxy;
 mod pushdown;
 mod query;
+mod reading_laws;
 mod removed_fields;
 mod renewal;
 mod replay;
