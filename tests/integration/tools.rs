@@ -799,7 +799,7 @@ ERROR 2026-05-01 08:00:00,500 [Task-3:FindFileTool] serena.task_executor:run:5 -
 }
 
 #[test]
-fn repeated_sentences_are_calls() {
+fn sentences_are_calls() {
     let logs = [
         [
             "[08:00:00.100] INFO (7): tool ship finished in 3ms",
@@ -835,13 +835,13 @@ fn repeated_sentences_are_calls() {
     .map(|[success, failure]| [success, failure, success, success].join("\n"));
     assert_totals(&logs.each_ref().map(|log| ("ship 4/1/3", log.as_str())));
     assert_totals(&[
-        ("", &"tool ship done in 3ms\n".repeat(2)),
+        ("ship 1/0/1", "tool ship done in 3ms"),
         ("ship 0/3/0", &"Error in tool ship: x\n".repeat(3)),
     ]);
 }
 
 #[test]
-fn other_repeated_sentences_are_not_calls() {
+fn other_sentences_are_no_calls_however_often_they_occur() {
     let logs = [
         "Registered tool ship in 3ms",
         "✅ Tool get_stock registered successfully",
@@ -856,6 +856,9 @@ fn other_repeated_sentences_are_not_calls() {
         "Tool execution completed normally in 3ms",
         "tool call permitted",
         "pool main started",
+        "Starting tool manager",
+        "tool worker started",
+        "Received tool definitions",
         "the build tool make finished in 3s",
         "RuntimeError: tool ship failed",
     ]
@@ -899,6 +902,71 @@ fn python_log<'a>(step: usize, messages: impl IntoIterator<Item = &'a str>) -> S
         format!("2026-03-02 10:{minute:02}:{second:02},250 - shop - INFO - {message}\n")
     };
     messages.into_iter().enumerate().map(line).collect()
+}
+
+/// A failed call, as the generator has made it or as an event reports it.
+#[derive(Debug, PartialEq)]
+struct Failure {
+    tool: String,
+    class: String,
+    message: String,
+}
+
+#[test]
+fn a_call_has_its_name_outcome_and_cause_wherever_it_stands() {
+    // The start, the success and the failure of a call.
+    let styles = [
+        ["Tool called: TOOL", "Tool finished: TOOL", "Tool failed: TOOL - CAUSE"],
+        ["Calling tool: TOOL", "Tool TOOL done (3ms)", "Error in tool TOOL: CAUSE"],
+        ["Running tool TOOL", "", "Error in tool TOOL: CAUSE"],
+        ["Handler called: call_tool TOOL with {}", "Tool TOOL succeeded", "Tool TOOL threw: CAUSE"],
+        ["Executing tool TOOL", "✅ TOOL completed in 3ms", "❌ TOOL failed: CAUSE"],
+        ["Invoking tool 'TOOL'", "", "Error calling tool 'TOOL': CAUSE"],
+        ["", "tool TOOL finished in 3ms", "tool TOOL failed after 3ms: CAUSE"],
+        ["", "Executed tool TOOL in 0.3s", "tool TOOL failed: CAUSE"],
+    ];
+    let causes = [("tool", "the card has expired"), ("timeout", "the shelf timed out")];
+    let extract = extract_with("");
+    for seed in 0..800 {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let [start, success, failure] = styles[seed as usize % styles.len()];
+        let (step, has_sdk_lines) = ([0, 1, 5, 60][random.usize(..4)], random.bool());
+        let mut outcomes = Vec::from_iter((0..random.usize(1..8)).map(|_| random.bool()));
+        // A log with nothing but such failures cannot show whether it has all calls.
+        let needs_success = start.is_empty() && !failure.contains("3ms");
+        if needs_success {
+            outcomes.push(false);
+        }
+
+        let (mut log, mut calls, mut failures) = (String::new(), Vec::new(), Vec::new());
+        for (at, &fails) in outcomes.iter().enumerate() {
+            let tool = ["find_book", "lendBook", "renew-card"][random.usize(..3)];
+            let (class, cause) = causes[random.usize(..causes.len())];
+            let [start, end] = [start, if fails { failure } else { success }]
+                .map(|line| line.replace("TOOL", tool).replace("CAUSE", &format!("{cause} ({at})")));
+            // The SDK's line counts its call without a name, unless a sentence claims it within the timeout.
+            let is_claimed = !needs_success || step < 5;
+            let request = if has_sdk_lines && is_claimed { "Processing request of type CallToolRequest" } else { "" };
+            let (minute, second) = (at * step / 60, at * step % 60);
+            for line in [request, &start, &end].into_iter().filter(|line| !line.is_empty()) {
+                log += &format!("2026-03-02 10:{minute:02}:{second:02},250 - shop - INFO - {line}\n");
+            }
+            calls.push(tool.to_owned());
+            if fails {
+                failures.push(Failure { tool: tool.to_owned(), class: class.to_owned(), message: end });
+            }
+        }
+
+        let events = run(&*extract, log.as_bytes(), &[]);
+        assert_eq!(run(&*extract, log.as_bytes(), &[1; 30]), events, "{log}");
+        let mut counted = Vec::from_iter(events.iter().filter(|event| event.call).map(|event| event.tool.clone()));
+        counted.sort();
+        calls.sort();
+        assert_eq!(counted, calls, "{log}");
+        let failed = events.into_iter().filter(|event| !event.error.is_empty());
+        let failed = failed.map(|event| Failure { tool: event.tool, class: event.error, message: event.message });
+        assert_eq!(Vec::from_iter(failed), failures, "{log}");
+    }
 }
 
 #[test]

@@ -30,7 +30,6 @@ mod program_parsers;
 mod quotation;
 pub mod record;
 mod relayed;
-pub mod repetition;
 mod rule_pattern;
 pub mod rust_tracing;
 mod sentence;
@@ -62,7 +61,6 @@ use mounted::MountedFailure;
 use observation::{CallFormat, CallPhase, NameEvidence, Observation, Observations, RecognizerScratch};
 use prefilter::{FamilySearch, FormatFamilies};
 use record::RecordView;
-use repetition::Candidate;
 use settings::{ExtractSettings, build};
 use state::{ExtractState, MAX_OPEN_CALLS, ToolNames, is_due};
 use synthetic_events::{OutcomeWriter, SyntheticEvent};
@@ -238,6 +236,7 @@ impl Extract {
         let Some(container) = self.container(state, batch, &row, at, walk) else { return };
         let mut record = RecordRef::from_row(batch, &row);
         let mut used = false;
+        count_saved_sentences(state, container, at, &mut walk.synthetic);
         for seen in &mut walk.scratch.seen {
             if seen.phase == CallPhase::Exit {
                 batch.rows[at].level = row.level.max(seen.error.map(|_| Level::Error));
@@ -289,13 +288,13 @@ impl Extract {
                 }
             }
             if seen.evidence != NameEvidence::Format {
-                let sentence = Candidate::new(seen, name, &record);
-                let Some(admitted) = admit_sentence(state, container, sentence, at, &mut walk.synthetic)
-                else {
-                    record.key.index += 1;
-                    continue;
-                };
-                *seen = admitted;
+                let calls = &mut state.containers[container];
+                let mut emit = events_of(calls.origin.clone(), at, &mut walk.synthetic);
+                let before = calls.open.len();
+                *seen = calls.judge_sentence(seen.clone(), name, &mut emit);
+                if calls.open.len() != before {
+                    state.refresh();
+                }
             }
             if !state.containers[container].unclaimed.reports.is_empty() {
                 lapse(&mut state.containers[container], seen.format, false, at, &mut walk.synthetic);
@@ -445,6 +444,7 @@ impl Extract {
         before: usize,
         synthetic: &mut Vec<SyntheticEvent>,
     ) {
+        count_saved_sentences(state, container, before, synthetic);
         self.flush_container(state, container, lost, |_| true, before, synthetic);
         for weaker in CallFormat::ALL {
             lapse(&mut state.containers[container], weaker, true, before, synthetic);
@@ -514,25 +514,19 @@ fn mark_failure(row: &mut Row, seen: &Observation) {
     }
 }
 
-/// Returns a sentence's observation if it counts. The remembered sentences then become events before row `before`.
-#[inline(never)]
-fn admit_sentence(
+/// Turns the uncounted sentences of a checkpoint into events before row `before`.
+#[inline(always)]
+fn count_saved_sentences(
     state: &mut ExtractState,
     container: usize,
-    sentence: Candidate,
     before: usize,
     synthetic: &mut Vec<SyntheticEvent>,
-) -> Option<Observation> {
+) {
     let calls = &mut state.containers[container];
-    if !calls.sentences.admit(sentence) {
-        return None;
-    }
-    let seen = calls.sentences.observation(&sentence);
-    if !calls.sentences.candidates.is_empty() {
-        calls.observe_remembered(&mut events_of(calls.origin.clone(), before, synthetic));
+    if !calls.saved_sentences.uncounted.is_empty() {
+        calls.observe_saved_sentences(&mut events_of(calls.origin.clone(), before, synthetic));
         state.refresh();
     }
-    Some(seen)
 }
 
 /// Withdraws the coverage of a log whose calls another partition observes, so that the two do not alternate.
@@ -696,7 +690,7 @@ impl Extract {
                 seen.retain(|seen| {
                     seen.evidence != NameEvidence::Guessed || seen.name.clone().is_some_and(is_known)
                 });
-                // Unlike a sentence, a record needs no repetition.
+                // From here on, only a sentence has weaker evidence.
                 for seen in seen.iter_mut().filter(|seen| seen.format == CallFormat::Record) {
                     seen.evidence = NameEvidence::Format;
                 }

@@ -7,6 +7,7 @@
 //! * A start line alone is *provisional* until a more complete format claims it, the call ends, or it times out; see
 //!   [`ContainerCalls::flush_due`].
 //! * A response on standard output is provisional too; see [`responses`].
+//! * A log may have sentences only about its failures; see [`sentences`].
 //! * Once call lines report a container's calls, the server's own lines count nothing; see
 //!   [`ContainerCalls::ignores_own_lines`].
 //! * This module reads neither text nor clocks.
@@ -14,6 +15,7 @@
 mod end_verdict;
 pub mod lapse;
 pub mod responses;
+pub mod sentences;
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,12 +26,12 @@ use crate::base::event::{CallSignal, ErrorClass, NO_FORMAT, NO_TIME, Nanos, SECO
 
 use super::json_rpc::NO_ID;
 use super::observation::{CallFormat, CallPhase, Direction, Observation, Wording};
-use super::repetition::{Candidate, SentenceHistory};
 use super::tool_call::{
     CallOutcome, MAX_LINE_GAP, NAME_TIMEOUT, NAMELESS, RecordRef, SignalState, ToolCall, elapsed,
 };
 use end_verdict::{EndFacts, EndKind, SignalFacts, SignalVerdict};
 use lapse::Unclaimed;
+use sentences::SavedSentences;
 
 /// The timeout in records, used if neither the container engine nor the line provides a time.
 pub const START_TIMEOUT_RECORDS: u64 = 10_000;
@@ -98,8 +100,8 @@ pub struct ContainerCalls {
     pub waited_for_name: bool,
     /// Whether the output has call lines, for this origin or for one that they name.
     pub has_call_lines: bool,
-    /// The author's own sentences about calls.
-    pub sentences: SentenceHistory,
+    /// The sentences that a checkpoint has left to count.
+    pub saved_sentences: SavedSentences,
     /// The reports that only precedence has kept from counting.
     pub unclaimed: Unclaimed,
     /// The last failure that a framework logged, under the name in its line.
@@ -135,7 +137,7 @@ impl ContainerCalls {
             explicit_starts: false,
             waited_for_name: false,
             has_call_lines: false,
-            sentences: SentenceHistory::default(),
+            saved_sentences: SavedSentences::default(),
             unclaimed: Unclaimed::default(),
             last_failure: None,
             responses: VecDeque::new(),
@@ -165,32 +167,6 @@ impl ContainerCalls {
         self.formats_seen |= seen.format.bit();
         self.unclaimed.tally(seen);
         outcome
-    }
-
-    /// Applies the remembered sentences, once they are confirmed. `f` receives those that count.
-    pub fn observe_remembered(&mut self, f: &mut dyn FnMut(&ToolCall, RecordOutcome)) {
-        for earlier in std::mem::take(&mut self.sentences.candidates) {
-            let outcome = self.observe_earlier(&earlier);
-            if outcome.counts() {
-                f(&ToolCall::new(earlier.record, earlier.name), outcome);
-            }
-        }
-    }
-
-    /// Applies a remembered sentence. If another format's start line has timed out meanwhile and counted the call, that
-    /// call is reopened first.
-    fn observe_earlier(&mut self, sentence: &Candidate) -> RecordOutcome {
-        let seen = self.sentences.observation(sentence);
-        let precedes = |call: &ToolCall| {
-            !call.stub && call.matches_name(sentence.name) && call.place.key.seq < sentence.record.key.seq
-        };
-        let newest_open = self.open.iter().filter(|call| precedes(call)).map(|call| call.place.key.seq).max();
-        let timed_out =
-            |call: &ToolCall| precedes(call) && call.ends == 0 && Some(call.place.key.seq) > newest_open;
-        if let Some(call) = self.done.iter().rposition(timed_out).and_then(|at| self.done.remove(at)) {
-            self.open.push_front(call);
-        }
-        self.observe(&seen, sentence.name, &sentence.record)
     }
 
     fn slot(&mut self, slot: CallSlot) -> &mut ToolCall {
@@ -367,7 +343,9 @@ impl ContainerCalls {
         found: Option<CallSlot>,
     ) -> RecordOutcome {
         let rank = seen.format.rank();
-        self.end_formats |= seen.format.bit();
+        if !seen.only_failures_end {
+            self.end_formats |= seen.format.bit();
+        }
 
         let mut call = found.map_or_else(|| ToolCall::new(*record, name), |slot| *self.slot(slot));
         let is_open = matches!(found, Some(CallSlot::Open(_)));
@@ -452,7 +430,9 @@ impl ContainerCalls {
         call: &mut ToolCall,
     ) -> SignalVerdict {
         let states_outcome = seen.has_outcome || class.is_some();
-        let has_precedence = states_outcome && self.claim_signal(seen.format, CallSignal::Errors, tool);
+        // A log without successes may lack other failures too.
+        let format = if seen.only_failures_end { CallFormat::Error } else { seen.format };
+        let has_precedence = states_outcome && self.claim_signal(format, CallSignal::Errors, tool);
         if class.is_none() {
             return SignalVerdict::Ignore;
         }
@@ -753,7 +733,7 @@ impl ContainerCalls {
             if call.ends & bit != 0 || !call.matches_name(name) {
                 continue;
             }
-            // A remembered sentence cannot end a later call.
+            // An earlier sentence cannot end a later call.
             if record.key.is_late() && call.place.key.seq > record.key.seq {
                 continue;
             }
@@ -799,8 +779,9 @@ impl ContainerCalls {
                 continue;
             }
             // Prefer the oldest call. For an end without name or id prefer the newest, because short calls overtake
-            // long ones.
-            let order = if own && name == NAMELESS && seen.id <= NO_ID { at as i64 } else { -(at as i64) };
+            // long ones. So does a failure among calls that stay open after they return.
+            let prefers_newest = own && name == NAMELESS && seen.id <= NO_ID || seen.only_failures_end;
+            let order = if prefers_newest { at as i64 } else { -(at as i64) };
             let score = (class, off.map_or(order, |off| -off));
             if best.is_none_or(|(s, _)| score > s || (score == s && order > 0)) {
                 best = Some((score, at));
@@ -901,7 +882,7 @@ impl ContainerCalls {
     pub fn ignore_own_lines(&mut self) {
         self.has_call_lines = true;
         self.end_formats &= CallFormat::Rule.bit() | CallFormat::CallLine.bit();
-        self.sentences = SentenceHistory::default();
+        self.saved_sentences = SavedSentences::default();
         self.unclaimed.reports.clear();
         self.responses.clear();
     }

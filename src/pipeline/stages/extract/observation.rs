@@ -192,6 +192,8 @@ pub struct Observation {
     pub vague: bool,
     /// Whether a JSON-RPC response can only be the result of a call, even if no request matches it.
     pub is_result: bool,
+    /// The record ends a failed call, in a log that is not known to end the others.
+    pub only_failures_end: bool,
     /// For an OpenTelemetry span, a non-zero value that identifies its parent; 0 for other records.
     pub parent: u64,
 }
@@ -215,6 +217,7 @@ impl Observation {
             weak: false,
             vague: false,
             is_result: false,
+            only_failures_end: false,
             parent: 0,
         }
     }

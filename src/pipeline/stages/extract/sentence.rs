@@ -2,7 +2,7 @@
 //!
 //! * A sentence consists of words from a small vocabulary around one other word, the tool name. It starts the message
 //!   or follows a header, and ends at the next unknown word.
-//! * The result is only a candidate; [`super::repetition`] decides whether it counts.
+//! * A sentence that calls the word a tool counts at once. Any other counts only for a tool that the log has named before.
 
 use crate::base::event::{ErrorClass, Level};
 
@@ -30,6 +30,15 @@ const NAME_LABELS: &[&str] = &["name", "toolname", "tool_name"];
 
 /// Labels of a call's other details.
 const DETAIL_LABELS: &[&str] = &["id", "call_id", "request_id", "session", "session_id", "user", "user_id"];
+
+/// Nouns that form a compound with "tool": `Starting tool manager`, `Received tool definitions`.
+#[rustfmt::skip]
+const COMPOUNDS: [&str; 42] = [
+    "bridge", "cache", "catalog", "chain", "cleanup", "client", "config", "configuration", "definition", "description", "dispatcher",
+    "engine", "executor", "factory", "gateway", "handlers", "host", "loop", "manager", "metadata", "migration", "module", "monitor",
+    "pipeline", "plugin", "pool", "process", "provider", "proxy", "queue", "requests", "results", "router", "runner", "runtime",
+    "scheduler", "service", "subsystem", "suite", "system", "watcher", "worker",
+];
 
 /// The meaning of a word.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -109,6 +118,12 @@ impl Word<'_> {
 
     fn is_exception(&self) -> bool {
         self.text.ends_with(b"Error") || self.text.ends_with(b"Exception")
+    }
+
+    /// Whether the word is one of the [`COMPOUNDS`], in the singular or plural.
+    fn is_compound(&self) -> bool {
+        let singular = self.text.strip_suffix(b"s").unwrap_or(self.text);
+        COMPOUNDS.iter().any(|noun| [self.text, singular].iter().any(|form| form.eq_ignore_ascii_case(noun.as_bytes())))
     }
 
     /// Whether the word refers to an operation other than a call.
@@ -230,7 +245,7 @@ struct Sentence<'a> {
     may_be_reason: bool,
     /// Whether the name may just continue the sentence: `Tool finished early`, `tool call permitted`.
     may_be_prose: bool,
-    /// Whether "Tool" and the name may be the title of a component: `Tool Service started`.
+    /// Whether "tool" and the name may be the title of a component: `Tool Gauge started`, `Starting tool manager`.
     may_be_title: bool,
     /// Whether a verb is one that only applies to calls, unlike "start".
     calls: bool,
@@ -347,8 +362,9 @@ impl<'a> Sentence<'a> {
         let takes_name = |word: &Word<'_>| {
             word.meaning == Meaning::Tool || word.text == b"for" || word.text.ends_with(b"ing")
         };
-        self.may_be_title =
-            is_capitalised && word.gap == b" " && previous.is_some_and(|word| word.text == b"Tool");
+        let follows_tool = word.gap == b" " && previous.is_some_and(|word| word.meaning == Meaning::Tool);
+        let is_heading = is_capitalised && previous.is_some_and(|word| word.text == b"Tool");
+        self.may_be_title = follows_tool && (is_heading || word.is_compound());
         self.may_be_reason = is_plain && self.fails && word.gap.contains(&b':');
         let may_continue =
             is_plain && self.mentions_tool && word.gap == b" " && !previous.is_some_and(takes_name);

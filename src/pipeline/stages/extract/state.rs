@@ -14,10 +14,10 @@ use crate::base::event::{EventKey, NO_FORMAT, NO_TIME, Nanos, Origin, SharedOrig
 use crate::base::text::json_yaml::object;
 
 use super::correlation::lapse::Unclaimed;
+use super::correlation::sentences::SavedSentences;
 use super::correlation::{ContainerCalls, START_TIMEOUT_RECORDS};
 use super::exported_calls::ExportedCalls;
 use super::observation::CallFormat;
-use super::repetition::SentenceHistory;
 use super::span_history::SpanHistory;
 use super::tool_call::{NAMELESS, ToolCall};
 
@@ -162,7 +162,7 @@ impl ExtractState {
         let Some(name) = self.names.numbers.get(name) else { return false };
         self.find(origin).map(|at| &self.containers[at]).is_some_and(|container| {
             container.tools.contains_key(name)
-                || container.sentences.candidates.iter().any(|sentence| sentence.name == *name)
+                || container.saved_sentences.uncounted.iter().any(|sentence| sentence.name == *name)
         })
     }
 
@@ -231,7 +231,7 @@ impl ExtractState {
         for container in &mut self.containers {
             let calls =
                 container.open.iter_mut().chain(&mut container.done).chain(&mut container.last_failure);
-            let sentences = container.sentences.candidates.iter_mut().map(|sentence| &mut sentence.name);
+            let sentences = container.saved_sentences.uncounted.iter_mut().map(|sentence| &mut sentence.name);
             let reports = container.unclaimed.reports.iter_mut().map(|report| &mut report.outcome.name);
             for name in calls.map(|call| &mut call.name).chain(sentences).chain(reports) {
                 *name = renumber(*name).unwrap_or(NAMELESS);
@@ -276,7 +276,7 @@ impl ExtractState {
                 responses: &c.responses,
                 changes: 0,
                 told: c.formats_seen,
-                sentences: &c.sentences,
+                sentences: &c.saved_sentences,
                 ended: c.end_formats,
                 timed: c.duration_formats,
                 worded: c.explicit_starts,
@@ -310,7 +310,8 @@ impl StageState for ExtractState {
             keys.extend(container.unclaimed.reports.iter().map(|report| report.record.key));
             let may_be_lost = |call: &&ToolCall| call.start.counted && container.lacks_end(call);
             keys.extend(container.open.iter().filter(may_be_lost).map(|call| call.place.lost_key()));
-            keys.extend(container.sentences.candidates.iter().map(|sentence| sentence.record.key));
+            keys.extend(container.saved_sentences.uncounted.iter().map(|sentence| sentence.record.key));
+            keys.extend(container.failures_without_calls().map(|record| record.key));
         }
         keys.sort_unstable();
         keys
@@ -349,7 +350,7 @@ impl StageState for ExtractState {
             #[serde(default)]
             last_failure: Option<ToolCall>,
             #[serde(default)]
-            sentences: SentenceHistory,
+            sentences: SavedSentences,
             #[serde(default)]
             responses: std::collections::VecDeque<ToolCall>,
             open: std::collections::VecDeque<ToolCall>,
@@ -395,7 +396,7 @@ impl StageState for ExtractState {
                 explicit_starts: c.worded,
                 waited_for_name: c.unnamed,
                 has_call_lines: c.call_lines,
-                sentences: c.sentences,
+                saved_sentences: c.sentences,
                 last_failure: c.last_failure,
                 unclaimed: c.unclaimed,
                 responses: c.responses,

@@ -811,40 +811,60 @@ fn source_code_in_a_stack_trace_is_not_a_call() {
 }
 
 #[test]
-fn earlier_sentences_follow_as_events() {
-    let lines = Lines::untimed("tool a done (1ms)\ntool b threw: x\ntool b done (2ms)\ntool a done (3ms)");
-    assert_eq!(
-        run(&lines),
-        ["1+late 1 call 1000us a", "2+late 1 call tool b", "3+late 1 call 2000us b", "4 call 3000us a"]
-    );
+fn each_sentence_counts_on_its_own_line() {
+    let lines = Lines::untimed("tool a done (1ms)\ntool b threw: x\ntool b done (2ms)");
+    assert_eq!(run(&lines), ["1 call 1000us a", "2 call tool b", "3 call 2000us b"]);
 }
 
 #[test]
-fn remembered_sentences_are_bounded_and_do_not_block() {
-    let shape =
-        |n: u32| (0..7).map(|bit| if n >> bit & 1 == 0 { " ok" } else { " done" }).collect::<String>();
-    let lines =
-        Lines::untimed(&(0..100).map(|n| format!("tool a{}\n", shape(n))).collect::<Vec<_>>().concat());
-    let mut state = ExtractState::default();
-    Extract::tools().apply(&mut state, &mut lines.batch(0, 100), 0);
-    assert_eq!(state.pending_keys().len(), repetition::MAX_CANDIDATES);
-    assert!(state.pending_keys().iter().all(|key| key.is_late()));
+fn call_of_a_failure_counts_once_successes_are_logged() {
+    let lines = Lines::untimed("tool a threw: x\ntool b threw: x\ntool b done (2ms)");
+    assert_eq!(run(&lines), ["1 tool a", "2 tool b", "1+late 1 call a", "2+late 1 call b", "3 call 2000us b"]);
+
+    let (stage, mut state) = (Extract::tools(), ExtractState::default());
+    stage.apply(&mut state, &mut lines.batch(0, 2), 0);
+    assert_eq!(state.pending_keys(), [1, 2].map(|seq| EventKey { seq, index: 1 }.to_late()));
+    stage.apply(&mut state, &mut lines.batch(2, 3), 0);
+    assert_eq!(state.pending_keys(), []);
 }
 
 #[test]
-fn remembered_sentence_does_not_repeat_a_counted_call() {
-    for sentences in
-        [&["Running tool a"][..], &["tool a done (1ms)"], &["Running tool a", "tool a done (1ms)"]]
-    {
-        let mut text = String::new();
-        for time in [0, 60_000, 120_000, 180_000] {
-            for line in ["Processing request of type CallToolRequest"].iter().chain(sentences) {
-                text += &format!("{time} {line}\n");
-            }
-        }
-        let found = run(&Lines::clocked(&text));
-        assert_eq!(found.iter().filter(|event| event.contains("call")).count(), 4, "{found:?}");
-    }
+fn failure_ends_the_newest_call_and_leaves_other_failures_to_the_framework() {
+    let text = "Running tool a\nRunning tool a\nError in tool a: x\nRunning tool a\nError calling tool 'a'";
+    assert_eq!(run(&Lines::untimed(text)), ["3 call tool a", "5 tool a", "1+1 call a", "4+1 call a"]);
+}
+
+#[test]
+fn uncounted_sentences_of_a_checkpoint_count() {
+    let sentence = |seq: u64, is_start: bool, error: Option<&str>| {
+        let record = RecordRef {
+            key: EventKey { seq, index: 1 }.to_late(),
+            engine_time: NO_TIME,
+            timestamp: NO_TIME,
+            ..RecordRef::default()
+        };
+        serde_json::json!({
+            "record": record, "name": 0, "shape": seq, "is_start": is_start, "error": error,
+            "has_outcome": error.is_some(), "duration": null,
+        })
+    };
+    let saved = serde_json::json!({ "version": 1, "names": ["a"], "containers": [{
+        "key": "demo", "origin": { "deployment": "demo", "labels": [] }, "used": 0, "changes": 0,
+        "authority": [255, 255, 255], "told": 0, "ended": 0, "worded": false, "done": [], "open": [],
+        "sentences": {
+            "candidates": [sentence(1, true, None), sentence(2, false, Some("timeout"))],
+            "confirmed": false, "has_starts": true, "has_successes": false,
+        },
+    }]});
+    let lines = Lines::untimed("read\nread\ntool a done (1ms)");
+    let restored = || ExtractState::restore(&ExtractState::restore(&saved).unwrap().save()).unwrap();
+    assert_eq!(restored().pending_keys().len(), 2);
+
+    let (mut next, mut end) = (lines.batch(2, 3), lines.batch(0, 0));
+    Extract::tools().apply(&mut restored(), &mut next, 0);
+    Extract::tools().flush(&mut restored(), &mut end, 0, FlushReason::EndOfInput);
+    assert_eq!(summarize(&next), ["2+late 1 call timeout a", "3 call 1000us a"]);
+    assert_eq!(summarize(&end), ["2+late 1 call timeout a"]);
 }
 
 #[test]

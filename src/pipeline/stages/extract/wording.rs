@@ -16,6 +16,8 @@ pub enum ErrorReporter {
     Server,
     /// A gateway in front of the server.
     Gateway,
+    /// An author's sentence.
+    Sentence,
 }
 
 /// The direction of a JSON-RPC message. It matters because servers also send requests, with their own ids.

@@ -3,7 +3,6 @@
 //! * Standard output and standard error are separate pipes, so a response may precede the server's own lines about its
 //!   call. It is therefore provisional for [`NAME_TIMEOUT`](super::NAME_TIMEOUT), like a call that waits for its name.
 //! * It then adds what those lines lack, in an event of its own. Without such lines, it is a call without a name.
-//! * A response confirms a sentence about its call, which would otherwise need repetition.
 
 use std::cmp::Reverse;
 
@@ -65,10 +64,6 @@ impl ContainerCalls {
         let Some(response) = self.responses.pop_front() else { return };
         self.unclaimed.tally(&Observation::new(FORMAT, CallPhase::End).with_outcome(response.class));
         let mut found = self.find_answered(&response, |_| true);
-        if found.is_none_or(|slot| self.slot(slot).name == NAMELESS) && self.sentences.confirm_by(&response) {
-            self.observe_remembered(f);
-            found = self.find_answered(&response, |_| true);
-        }
         let mut call = ToolCall { class: None, unnamed: None, ..response };
         // An error line that matched no call has the name, and another line may have the start.
         if let Some(CallSlot::Done(at)) = found
