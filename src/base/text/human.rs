@@ -583,7 +583,7 @@ impl<'a> ToolSummary<'a> {
 }
 
 /// Words around a tool name that add nothing to the symbol, name and duration.
-const FILLER_WORDS: [&str; 17] = [
+const FILLER_WORDS: [&str; 18] = [
     "",
     "-",
     ">",
@@ -601,6 +601,7 @@ const FILLER_WORDS: [&str; 17] = [
     "tool_call",
     "tool_duration",
     "tool_error",
+    "validating",
 ];
 
 /// Words that precede a duration.

@@ -35,6 +35,7 @@ impl Phrase {
 static TOOL: Phrase = Phrase::new("Tool ");
 static REQUEST_TOOLS_CALL: Phrase = Phrase::new("Request tools/call ");
 static ERROR_CALLING: Phrase = Phrase::new("Error calling tool ");
+static ERROR_VALIDATING: Phrase = Phrase::new("Error validating tool ");
 static INVALID_ARGUMENTS: Phrase = Phrase::new("Invalid arguments for tool ");
 static ERROR_IN_CALL: Phrase = Phrase::new("Error in tools/call: ");
 static HANDLER_CALLED: Phrase = Phrase::new("Handler called: call_tool ");
@@ -48,12 +49,12 @@ const GATEWAY_STARTS: [&str; 3] =
 /// Whether a line starts with one of these phrases, and so reports a call regardless of the preceding lines.
 pub fn begins_with_phrase(line: &[u8]) -> bool {
     let line = line.strip_prefix(b"- ").or_else(|| line.strip_prefix(b"> ")).unwrap_or(line);
-    let phrases = match line.first() {
+    let phrases: &[&Phrase] = match line.first() {
         Some(b'T') => {
             return line.starts_with(TOOL.text.as_bytes()) && line.get(TOOL.text.len()) == Some(&b'\'');
         }
-        Some(b'E') => [&ERROR_CALLING, &ERROR_IN_CALL, &ERROR_EXECUTING],
-        Some(b'R' | b'I' | b'P') => [&REQUEST_TOOLS_CALL, &INVALID_ARGUMENTS, &PROCESSING],
+        Some(b'E') => &[&ERROR_CALLING, &ERROR_VALIDATING, &ERROR_IN_CALL, &ERROR_EXECUTING],
+        Some(b'R' | b'I' | b'P') => &[&REQUEST_TOOLS_CALL, &INVALID_ARGUMENTS, &PROCESSING],
         Some(b'S' | b'C') => return GATEWAY_STARTS.iter().any(|start| line.starts_with(start.as_bytes())),
         _ => return false,
     };
@@ -170,6 +171,10 @@ pub fn framework(text: &[u8], found: &mut Observations<'_>) -> bool {
         if matches!(rest.first(), None | Some(b':' | b'\n' | b' ' | b'\r')) {
             found.add(Observation::failure(ErrorReporter::Framework, ErrorClass::from_text(rest)), name);
         }
+    } else if let Some((name, rest)) = after_phrase(text, &ERROR_VALIDATING).and_then(quoted) {
+        if matches!(rest.first(), None | Some(b':' | b'\n' | b' ' | b'\r')) {
+            found.add(Observation::failure(ErrorReporter::Framework, validation_class(rest)), name);
+        }
     } else if let Some((name, rest)) = after_phrase(text, &INVALID_ARGUMENTS).and_then(quoted) {
         if matches!(rest.first(), None | Some(b':' | b'\n' | b' ' | b'\r')) {
             found.add(Observation::failure(ErrorReporter::Framework, ErrorClass::InvalidParams), name);
@@ -197,6 +202,14 @@ pub fn framework(text: &[u8], found: &mut Observations<'_>) -> bool {
     found.seen.len() > before
 }
 
+/// The class of a failed validation. FastMCP also reports it for a model in the tool's own code, which pydantic's heading
+/// at the end of the traceback names. Rich may wrap that heading.
+fn validation_class(text: &[u8]) -> ErrorClass {
+    let Some(at) = memchr::memmem::rfind(text, b" validation error") else { return ErrorClass::InvalidParams };
+    let words = text[at..].split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
+    ErrorClass::from_text(&Vec::from_iter(words.take(4)).join(&b' '))
+}
+
 fn tool_quoted(name: &[u8], rest: &[u8], found: &mut Observations<'_>) {
     if let Some((seen, _)) = rest.strip_prefix(b" ").and_then(|rest| timed_end(CallFormat::Timing, rest)) {
         found.add(seen, name);
@@ -206,6 +219,11 @@ fn tool_quoted(name: &[u8], rest: &[u8], found: &mut Observations<'_>) {
         found.add(Observation::failure(ErrorReporter::Sdk, ErrorClass::from_text(rest)), name);
     } else if rest.starts_with(b" rejected arguments") {
         found.add(Observation::failure(ErrorReporter::Sdk, ErrorClass::InvalidParams), name);
+    } else if rest.starts_with(b" timed out after ") && literals::find(rest, b"task=True").is_some() {
+        // The number is the limit, and `Error calling tool` follows.
+        found.add(Observation::failure(ErrorReporter::TimeLimit, ErrorClass::Timeout), name);
+    } else if rest.starts_with(b" requires a client capability") {
+        found.add(Observation::failure(ErrorReporter::Framework, ErrorClass::Protocol), name);
     } else if rest.starts_with(b" not listed") {
         found.add(Observation::failure(ErrorReporter::Lookup, ErrorClass::UnknownTool), name);
     }

@@ -868,6 +868,24 @@ fn uncounted_sentences_of_a_checkpoint_count() {
 }
 
 #[test]
+fn fastmcp_reports_each_failure_once_with_its_class() {
+    let traceback = "Error validating tool 'a'\nTraceback (most recent call last):\n  File \"a.py\", line 1, in a\n";
+    let limit = "Tool 'a' timed out after 5.0s. Consider using task=True for long-running operations.";
+    for (records, expected) in [
+        (vec!["Error validating tool 'a'".to_owned()], "1 invalid_params a"),
+        (vec!["Error validating tool 'a': 2 validation errors for call[a]".to_owned()], "1 invalid_params a"),
+        (vec![format!("{traceback}ValidationError: 1 validation error for\n  call[a]")], "1 invalid_params a"),
+        (vec![format!("{traceback}ValidationError: 1 validation error for Order")], "1 tool a"),
+        (vec![limit.to_owned(), "Error calling tool 'a'".to_owned()], "1 timeout a"),
+        (vec!["Tool 'a' requires a client capability the client did not declare".to_owned()], "1 protocol a"),
+        (vec!["Error calling sampling tool 'a'".to_owned()], ""),
+    ] {
+        let rows = records.iter().map(|record| (None, record.clone())).collect();
+        assert_eq!(run(&Lines { rows, engine: false }).join(", "), expected, "{records:?}");
+    }
+}
+
+#[test]
 fn sentence_without_a_recognised_end_is_not_lost() {
     let lines = Lines::untimed(&("Running tool a\ntool a done\n".repeat(3) + "Running tool a\nall is well"));
     let found = run_until(&Extract::tools(), &lines, &[], FlushReason::ContainerExit);

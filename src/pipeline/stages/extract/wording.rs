@@ -18,6 +18,8 @@ pub enum ErrorReporter {
     Gateway,
     /// An author's sentence.
     Sentence,
+    /// FastMCP's time limit of a tool.
+    TimeLimit,
 }
 
 /// The direction of a JSON-RPC message. It matters because servers also send requests, with their own ids.
