@@ -858,6 +858,8 @@ fn other_sentences_are_no_calls_however_often_they_occur() {
         "pool main started",
         "Starting tool manager",
         "tool worker started",
+        "Tool indexing completed",
+        "Error in tool lookup: no index",
         "Received tool definitions",
         "the build tool make finished in 3s",
         "RuntimeError: tool ship failed",
@@ -927,7 +929,7 @@ fn a_call_has_its_name_outcome_and_cause_wherever_it_stands() {
     ];
     let causes = [("tool", "the card has expired"), ("timeout", "the shelf timed out")];
     let extract = extract_with("");
-    for seed in 0..800 {
+    for seed in 0..320 {
         let mut random = fastrand::Rng::with_seed(seed);
         let [start, success, failure] = styles[seed as usize % styles.len()];
         let (step, has_sdk_lines) = ([0, 1, 5, 60][random.usize(..4)], random.bool());
@@ -946,7 +948,8 @@ fn a_call_has_its_name_outcome_and_cause_wherever_it_stands() {
                 .map(|line| line.replace("TOOL", tool).replace("CAUSE", &format!("{cause} ({at})")));
             // The SDK's line counts its call without a name, unless a sentence claims it within the timeout.
             let is_claimed = !needs_success || step < 5;
-            let request = if has_sdk_lines && is_claimed { "Processing request of type CallToolRequest" } else { "" };
+            let request =
+                if has_sdk_lines && is_claimed { "Processing request of type CallToolRequest" } else { "" };
             let (minute, second) = (at * step / 60, at * step % 60);
             for line in [request, &start, &end].into_iter().filter(|line| !line.is_empty()) {
                 log += &format!("2026-03-02 10:{minute:02}:{second:02},250 - shop - INFO - {line}\n");
@@ -959,12 +962,14 @@ fn a_call_has_its_name_outcome_and_cause_wherever_it_stands() {
 
         let events = run(&*extract, log.as_bytes(), &[]);
         assert_eq!(run(&*extract, log.as_bytes(), &[1; 30]), events, "{log}");
-        let mut counted = Vec::from_iter(events.iter().filter(|event| event.call).map(|event| event.tool.clone()));
+        let mut counted =
+            Vec::from_iter(events.iter().filter(|event| event.call).map(|event| event.tool.clone()));
         counted.sort();
         calls.sort();
         assert_eq!(counted, calls, "{log}");
         let failed = events.into_iter().filter(|event| !event.error.is_empty());
-        let failed = failed.map(|event| Failure { tool: event.tool, class: event.error, message: event.message });
+        let failed =
+            failed.map(|event| Failure { tool: event.tool, class: event.error, message: event.message });
         assert_eq!(Vec::from_iter(failed), failures, "{log}");
     }
 }

@@ -485,7 +485,7 @@ impl ContainerCalls {
         let may_count = !seen.deferred && self.claim_signal(seen.format, CallSignal::Errors, name);
         let mut outcome = RecordOutcome::uncounted(name);
         let reporter = seen.wording.reporter_bit();
-        if reporter != 0 && self.merge_repeated_error(reporter, name, record) {
+        if reporter != 0 && self.merge_repeated_error(reporter, class, name, record) {
             return outcome;
         }
         let same = |call: &ToolCall| call.name == name && name != NAMELESS && call.error.formats & bit == 0;
@@ -541,11 +541,19 @@ impl ContainerCalls {
     }
 
     /// Adds a reporter to a failure that another one has just logged. Returns whether there is such a failure.
-    fn merge_repeated_error(&mut self, reporter: u8, name: u32, record: &RecordRef) -> bool {
+    fn merge_repeated_error(
+        &mut self,
+        reporter: u8,
+        class: ErrorClass,
+        name: u32,
+        record: &RecordRef,
+    ) -> bool {
+        let newest_start = self.open.iter().rfind(|call| call.name == name).map(|call| call.place.key.seq);
         let known = self.done.iter_mut().chain(&mut self.open).rfind(|call| {
             call.name == name
                 && call.reporters != 0
                 && call.reporters & reporter == 0
+                && !sentences::is_other_failure(call, reporter, class, newest_start)
                 && call.is_near(record, MAX_LINE_GAP)
         });
         let Some(known) = known else { return false };
@@ -1110,6 +1118,9 @@ impl ToolCall {
     fn note_end(&mut self, seen: &Observation) {
         self.ends |= seen.format.bit();
         self.wordings.end = seen.wording.key();
+        if seen.only_failures_end {
+            self.reporters |= sentences::reporter_bit();
+        }
         if self.id == 0 {
             self.id = seen.id;
         }

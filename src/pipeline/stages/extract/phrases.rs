@@ -205,7 +205,9 @@ pub fn framework(text: &[u8], found: &mut Observations<'_>) -> bool {
 /// The class of a failed validation. FastMCP also reports it for a model in the tool's own code, which pydantic's heading
 /// at the end of the traceback names. Rich may wrap that heading.
 fn validation_class(text: &[u8]) -> ErrorClass {
-    let Some(at) = memchr::memmem::rfind(text, b" validation error") else { return ErrorClass::InvalidParams };
+    let Some(at) = memchr::memmem::rfind(text, b" validation error") else {
+        return ErrorClass::InvalidParams;
+    };
     let words = text[at..].split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
     ErrorClass::from_text(&Vec::from_iter(words.take(4)).join(&b' '))
 }

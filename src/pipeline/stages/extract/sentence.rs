@@ -33,12 +33,15 @@ const DETAIL_LABELS: &[&str] = &["id", "call_id", "request_id", "session", "sess
 
 /// Nouns that form a compound with "tool": `Starting tool manager`, `Received tool definitions`.
 #[rustfmt::skip]
-const COMPOUNDS: [&str; 42] = [
-    "bridge", "cache", "catalog", "chain", "cleanup", "client", "config", "configuration", "definition", "description", "dispatcher",
-    "engine", "executor", "factory", "gateway", "handlers", "host", "loop", "manager", "metadata", "migration", "module", "monitor",
-    "pipeline", "plugin", "pool", "process", "provider", "proxy", "queue", "requests", "results", "router", "runner", "runtime",
-    "scheduler", "service", "subsystem", "suite", "system", "watcher", "worker",
+const COMPOUNDS: [&str; 44] = [
+    "bridge", "cache", "catalog", "chain", "check", "cleanup", "client", "config", "dispatcher", "engine", "executor", "factory",
+    "gateway", "handlers", "host", "import", "lookup", "loop", "manager", "metadata", "module", "monitor", "pipeline", "plugin",
+    "pool", "process", "provider", "proxy", "queue", "requests", "results", "router", "runner", "runtime", "scheduler", "service",
+    "subsystem", "suite", "system", "test", "update", "upgrade", "watcher", "worker",
 ];
+
+/// The endings of further such nouns: `Tool indexing completed`.
+const COMPOUND_ENDINGS: [&str; 3] = ["ing", "tion", "ment"];
 
 /// The meaning of a word.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -120,10 +123,16 @@ impl Word<'_> {
         self.text.ends_with(b"Error") || self.text.ends_with(b"Exception")
     }
 
-    /// Whether the word is one of the [`COMPOUNDS`], in the singular or plural.
+    /// Whether the word may form a compound with "tool", in the singular or plural.
     fn is_compound(&self) -> bool {
         let singular = self.text.strip_suffix(b"s").unwrap_or(self.text);
-        COMPOUNDS.iter().any(|noun| [self.text, singular].iter().any(|form| form.eq_ignore_ascii_case(noun.as_bytes())))
+        let is_listed = |form: &[u8]| COMPOUNDS.iter().any(|noun| form.eq_ignore_ascii_case(noun.as_bytes()));
+        // `ping` has no such ending.
+        let has_ending =
+            COMPOUND_ENDINGS.iter().any(|end| singular.len() > 6 && singular.ends_with(end.as_bytes()));
+        is_listed(self.text)
+            || is_listed(singular)
+            || has_ending && !self.is_identifier() && !self.is_pascal_case()
     }
 
     /// Whether the word refers to an operation other than a call.
@@ -298,6 +307,8 @@ impl<'a> Sentence<'a> {
                     if words[at..].iter().take(2).any(Word::is_other_operation) {
                         return None;
                     }
+                    // Only prose starts with an article and runs on: `the tool x completed as planned`.
+                    sentence.may_be_prose |= words[0].text == b"the" && word.gap == b" " && !sentence.fails;
                     break;
                 }
                 Meaning::Start => {

@@ -819,7 +819,10 @@ fn each_sentence_counts_on_its_own_line() {
 #[test]
 fn call_of_a_failure_counts_once_successes_are_logged() {
     let lines = Lines::untimed("tool a threw: x\ntool b threw: x\ntool b done (2ms)");
-    assert_eq!(run(&lines), ["1 tool a", "2 tool b", "1+late 1 call a", "2+late 1 call b", "3 call 2000us b"]);
+    assert_eq!(
+        run(&lines),
+        ["1 tool a", "2 tool b", "1+late 1 call a", "2+late 1 call b", "3 call 2000us b"]
+    );
 
     let (stage, mut state) = (Extract::tools(), ExtractState::default());
     stage.apply(&mut state, &mut lines.batch(0, 2), 0);
@@ -832,6 +835,15 @@ fn call_of_a_failure_counts_once_successes_are_logged() {
 fn failure_ends_the_newest_call_and_leaves_other_failures_to_the_framework() {
     let text = "Running tool a\nRunning tool a\nError in tool a: x\nRunning tool a\nError calling tool 'a'";
     assert_eq!(run(&Lines::untimed(text)), ["3 call tool a", "5 tool a", "1+1 call a", "4+1 call a"]);
+}
+
+#[test]
+fn sentence_and_framework_report_one_failure() {
+    let (own, framework) = ("Error in tool a: x", "Error calling tool 'a'");
+    let started = ["Running tool a", "Running tool a", own, framework].join("\n");
+    assert_eq!(run(&Lines::untimed(&started)), ["3 call tool a", "1+1 call a"]);
+    let rejected = ["Invalid arguments for tool 'a'", own, framework].join("\n");
+    assert_eq!(run(&Lines::untimed(&rejected)), ["1 invalid_params a", "2 tool a"]);
 }
 
 #[test]
@@ -856,25 +868,29 @@ fn uncounted_sentences_of_a_checkpoint_count() {
             "confirmed": false, "has_starts": true, "has_successes": false,
         },
     }]});
-    let lines = Lines::untimed("read\nread\ntool a done (1ms)");
+    let lines = Lines::untimed("read\nread\ntool b done (1ms)");
     let restored = || ExtractState::restore(&ExtractState::restore(&saved).unwrap().save()).unwrap();
     assert_eq!(restored().pending_keys().len(), 2);
 
     let (mut next, mut end) = (lines.batch(2, 3), lines.batch(0, 0));
     Extract::tools().apply(&mut restored(), &mut next, 0);
     Extract::tools().flush(&mut restored(), &mut end, 0, FlushReason::EndOfInput);
-    assert_eq!(summarize(&next), ["2+late 1 call timeout a", "3 call 1000us a"]);
+    assert_eq!(summarize(&next), ["2+late 1 call timeout a", "3 call 1000us b"]);
     assert_eq!(summarize(&end), ["2+late 1 call timeout a"]);
 }
 
 #[test]
 fn fastmcp_reports_each_failure_once_with_its_class() {
-    let traceback = "Error validating tool 'a'\nTraceback (most recent call last):\n  File \"a.py\", line 1, in a\n";
+    let traceback =
+        "Error validating tool 'a'\nTraceback (most recent call last):\n  File \"a.py\", line 1, in a\n";
     let limit = "Tool 'a' timed out after 5.0s. Consider using task=True for long-running operations.";
     for (records, expected) in [
         (vec!["Error validating tool 'a'".to_owned()], "1 invalid_params a"),
         (vec!["Error validating tool 'a': 2 validation errors for call[a]".to_owned()], "1 invalid_params a"),
-        (vec![format!("{traceback}ValidationError: 1 validation error for\n  call[a]")], "1 invalid_params a"),
+        (
+            vec![format!("{traceback}ValidationError: 1 validation error for\n  call[a]")],
+            "1 invalid_params a",
+        ),
         (vec![format!("{traceback}ValidationError: 1 validation error for Order")], "1 tool a"),
         (vec![limit.to_owned(), "Error calling tool 'a'".to_owned()], "1 timeout a"),
         (vec!["Tool 'a' requires a client capability the client did not declare".to_owned()], "1 protocol a"),

@@ -128,9 +128,28 @@ impl ContainerCalls {
     }
 }
 
+/// The bit of a sentence among the reporters of a failure.
+pub(super) fn reporter_bit() -> u8 {
+    Wording::Reporter(ErrorReporter::Sentence).reporter_bit()
+}
+
+/// Whether a new report cannot repeat a known failure. `newest_start` is the record of the tool's newest open call.
+pub(super) fn is_other_failure(
+    known: &ToolCall,
+    reporter: u8,
+    class: ErrorClass,
+    newest_start: Option<u64>,
+) -> bool {
+    // No handler runs for a call that the SDK has rejected.
+    let was_rejected = known.class.is_some_and(ErrorClass::is_callers_fault);
+    let is_from_handler = reporter == reporter_bit() && !class.is_callers_fault();
+    let is_superseded = known.ends & FORMAT.bit() != 0 && newest_start > Some(known.last_seq);
+    was_rejected && is_from_handler || is_superseded
+}
+
 /// Whether this is a failure that a sentence has reported, and that belongs to no known call.
 fn awaits_success(call: &ToolCall) -> bool {
-    call.stub && call.reporters & Wording::Reporter(ErrorReporter::Sentence).reporter_bit() != 0
+    call.stub && call.reporters & reporter_bit() != 0
 }
 
 fn late_record(failure: &ToolCall) -> RecordRef {
