@@ -168,7 +168,7 @@ fn is_bold(line: &str) -> bool {
 }
 
 fn starts_with_exception(line: &str) -> bool {
-    line.split(' ').next().is_some_and(|word| word.ends_with("Error:"))
+    line.split(' ').next().is_some_and(|word| word.ends_with("Error:") || word.ends_with("Exception:"))
 }
 
 /// The level that the first such word in a line stands for.
@@ -181,16 +181,28 @@ fn level_word(line: &str) -> Option<Level> {
     })
 }
 
+/// The last of the causes that an outer exception of Java or .NET only wraps.
+fn root_cause(text: &str) -> Option<&str> {
+    const MARKS: [&str; 2] = ["Caused by: ", "---> "];
+    if !traceback::has_lines(text)
+        || !MARKS.iter().any(|mark| literals::find(text.as_bytes(), mark.as_bytes()).is_some())
+    {
+        return None;
+    }
+    // Java indents the causes of a suppressed exception.
+    let [java, dotnet] = MARKS;
+    let mut causes =
+        text.lines().filter_map(|line| line.strip_prefix(java).or(line.trim_start().strip_prefix(dotnet)));
+    causes.next_back().map(str::trim_end)
+}
+
 /// Completes a line of `text` that only announces the next ones.
 fn with_details<'a>(line: &'a str, text: &str) -> Cow<'a, str> {
     let line = line.trim_end();
-    // Java's outer exception only wraps the last of its causes.
-    if traceback::has_lines(text)
-        && literals::find(text.as_bytes(), b"Caused by: ").is_some()
-        && let Some(root) = text.lines().filter_map(|line| line.strip_prefix("Caused by: ")).next_back()
-        && !line.contains(root.trim_end())
+    if let Some(root) = root_cause(text)
+        && !line.contains(root)
     {
-        return format!("{line}: {}", root.trim_end()).into();
+        return format!("{}: {root}", line.trim_end_matches('.')).into();
     }
     let is_pydantic = line.contains(" validation error");
     if !is_pydantic && !line.ends_with(['[', '{', ':']) {
@@ -251,6 +263,11 @@ mod tests {
             (zod, "Bad arguments: Too big for 'limit'"),
             ("the build failed:\n  no compiler\n  more", "the build failed: no compiler"),
             ("no module\nRequire stack:", "no module"),
+            ("job 7\njava.io.IOException: reset", "java.io.IOException: reset"),
+            (
+                "A.BException: no cart.\n ---> C.DException: reset\n   at A.B()",
+                "A.BException: no cart: C.DException: reset",
+            ),
             ("连接失败500", "连接失败500"),
         ] {
             assert_eq!(of_error(text).as_deref(), Some(words), "{text}");

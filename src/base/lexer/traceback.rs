@@ -1,4 +1,7 @@
-//! Finds the exception of a traceback, and its last frame outside libraries: Python's, also in Rich's box, and Node's.
+//! Finds the exception of a traceback, and its last frame outside libraries: Python's, also in Rich's box, and the stack traces
+//! of other runtimes.
+
+mod stack;
 
 use std::sync::LazyLock;
 
@@ -10,12 +13,12 @@ use super::literals;
 pub(super) const PYTHON_HEADER: &str = "Traceback (most recent call last)";
 static HEADER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(PYTHON_HEADER));
 
-/// The start of a frame in a stack trace of Node.
-const NODE_FRAME: &str = "\n    at ";
-
 /// Parts of the paths of libraries and runtimes.
-const LIBRARIES: [&str; 6] =
-    ["/site-packages/", "/dist-packages/", "/lib/python", "/lib64/python", "/node_modules/", "<frozen "];
+#[rustfmt::skip]
+const LIBRARIES: [&str; 12] = [
+    "/site-packages/", "/dist-packages/", "/lib/python", "/lib64/python", "<frozen ", "/node_modules/", "/gems/", "/lib/ruby/",
+    "<internal:", "/local/go/src/", "/lib/go", "/pkg/mod/",
+];
 
 /// The parts of a traceback that identify its fault.
 #[derive(Debug, PartialEq, Eq)]
@@ -37,7 +40,35 @@ pub fn find(text: &str) -> Option<Traceback<'_>> {
             found => first = first.or(found),
         }
     }
-    first.or_else(|| node(text))
+    if first.is_some() || !has_lines(text) {
+        return first;
+    }
+    stack::find(text)
+}
+
+/// Splits a text after the name with which it starts, including its namespaces: `java.io.IOException`, `Net::ReadTimeout`.
+pub fn split_class(text: &str) -> (&str, &str) {
+    let mut rest = text;
+    loop {
+        rest = rest.trim_start_matches(|sign: char| sign.is_ascii_alphanumeric() || "_.$\\".contains(sign));
+        match rest.strip_prefix("::") {
+            Some(inner) => rest = inner,
+            None => return text.split_at(text.len() - rest.len()),
+        }
+    }
+}
+
+/// Whether a word is written like a class, with or without its namespaces.
+pub fn is_class(word: &str) -> bool {
+    let name = word.rsplit(['.', ':', '\\']).next().unwrap_or_default();
+    split_class(word).1.is_empty()
+        && name.starts_with(|sign: char| sign.is_ascii_uppercase())
+        && (name.contains(|sign: char| sign.is_ascii_lowercase()) || word.starts_with("Errno::"))
+}
+
+/// Whether a word is a class that calls itself an error or an exception.
+pub fn is_exception_class(word: &str) -> bool {
+    (word.ends_with("Error") || word.ends_with("Exception")) && is_class(word)
 }
 
 pub(super) fn has_lines(text: &str) -> bool {
@@ -109,24 +140,6 @@ fn rich_frame(line: &str, wrapped: &mut String) -> Option<String> {
     let frame = own_frame(file, Some(Some(function).filter(|name| !name.is_empty())?));
     wrapped.clear();
     frame
-}
-
-/// `Error: message`, then `at function (/app/index.js:10:5)` or `at /app/index.js:10:5`, innermost first.
-fn node(text: &str) -> Option<Traceback<'_>> {
-    let (head, frames) = literals::split_once(Some(text).filter(|text| has_lines(text))?, NODE_FRAME)?;
-    let names_error = |line: &&str| line.split([':', ' ']).next().is_some_and(|name| name.ends_with("Error"));
-    let exception = head.lines().rev().find(names_error).or(head.lines().next())?;
-    let mut frames = frames.split(NODE_FRAME).filter_map(|frame| {
-        let frame = frame.lines().next()?.trim_end_matches([' ', '{']).trim_start_matches("async ");
-        let (function, place) =
-            literals::split_once(frame, " (").map_or((None, frame), |(name, place)| (Some(name), place));
-        let (file, _line) = place.rsplit_once(':')?.0.rsplit_once(':')?;
-        own_frame(
-            Some(file.trim_start_matches("file://")).filter(|file| !file.starts_with("node:"))?,
-            function,
-        )
-    });
-    Some(Traceback { exception: exception.trim(), frame: frames.next() })
 }
 
 fn own_frame(file: &str, function: Option<&str>) -> Option<String> {
@@ -214,10 +227,72 @@ TypeError: x is not a function
         assert_eq!(find("two\nlines"), None);
     }
 
+    const JAVA: &str = "payment failed
+shop.PayException: declined
+\tat shop.Cart.pay(Cart.java:12) ~[app.jar:1.0]
+Caused by: java.io.IOException: reset
+\tat java.base/java.net.Socket.read(Socket.java:9)
+\tat app//shop.Bank.send(Bank.java:40)
+\t... 2 more";
+
+    const DOTNET: &str = "Unhandled exception. System.InvalidOperationException: no cart
+ ---> System.IO.IOException: reset
+   at System.Net.Sockets.Socket.Receive(Byte[] buffer)
+   --- End of inner exception stack trace ---
+   at Shop.Cart.Pay(Int32 id) in /src/Cart.cs:line 12";
+
+    const GO: &str = "panic: assignment to entry in nil map
+
+goroutine 7 [running]:
+panic({0x1, 0x2})
+\t/usr/local/go/src/runtime/panic.go:785 +0x132
+main.(*Cart).Pay(0xc000012345)
+\t/app/cart.go:12 +0x1d";
+
+    const RUBY: &str = "/usr/lib/ruby/3.4.0/net/http.rb:9:in 'Net::HTTP#get': too slow (Net::ReadTimeout)
+\tfrom /app/cart.rb:12:in 'Cart#pay'";
+
+    const RAILS: &str = "[7f] Started\n[7f] KeyError (no such key):\n[7f]\n[7f] rack (3.0) lib/a.rb:1:in `x'\n[7f] app/cart.rb:3:in `pay'";
+
+    #[test]
+    fn stack_traces_of_other_runtimes_have_their_exception_and_own_frame() {
+        for (text, exception, frame) in [
+            (JAVA, "shop.PayException: declined", Some("Bank.java in shop.Bank.send")),
+            (
+                "Exception in thread \"main\" shop.Busy: later\n\tat shop.A.b(Native Method)",
+                "shop.Busy: later",
+                Some("shop.A.b"),
+            ),
+            (DOTNET, "System.InvalidOperationException: no cart", Some("/src/Cart.cs in Shop.Cart.Pay")),
+            (GO, "panic: assignment to entry in nil map", Some("/app/cart.go in main.(*Cart).Pay")),
+            (RUBY, "too slow (Net::ReadTimeout)", Some("/app/cart.rb in Cart#pay")),
+            ("job failed\ndry (Mill::Dry)\n/a/gems/b.rb:1:in 'x'", "dry (Mill::Dry)", None),
+            (
+                "job failed\nErrno::ENOENT: no file\n\ta.rb:1:in 'x'",
+                "Errno::ENOENT: no file",
+                Some("a.rb in x"),
+            ),
+            (RAILS, "KeyError (no such key)", Some("app/cart.rb in pay")),
+        ] {
+            for text in [text.to_owned(), text.replace('\t', "    "), text.replace('\n', "\r\n")] {
+                assert_eq!(
+                    find(&text),
+                    Some(Traceback { exception, frame: frame.map(str::to_owned) }),
+                    "{text}"
+                );
+            }
+        }
+        for text in
+            ["slow query\nmain.run\n\t/app/main.go:3", "/a.rb:1:in 'x'\n/a.rb:2:in 'y'", "we meet\n  at noon"]
+        {
+            assert_eq!(find(text), None, "{text}");
+        }
+    }
+
     proptest! {
         #[test]
-        fn any_part_of_a_traceback_gives_one_of_its_lines(sample in 0..4usize, from in 0..400usize, to in 0..700usize) {
-            let text: String = [PLAIN, RICH, NODE, GROUP][sample].chars().take(to).skip(from).collect();
+        fn any_part_of_a_traceback_gives_one_of_its_lines(sample in 0..9usize, from in 0..400usize, to in 0..700usize) {
+            let text: String = [PLAIN, RICH, NODE, GROUP, JAVA, DOTNET, GO, RUBY, RAILS][sample].chars().take(to).skip(from).collect();
             if let Some(found) = find(&text) {
                 prop_assert!(text.contains(found.exception) && !found.exception.contains('\n'));
             }
