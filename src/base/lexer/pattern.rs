@@ -3,15 +3,18 @@
 //! * [`mask`] reads one message, in linear time. Its rules describe kinds of values, never one program's messages.
 //! * [`merge`] finds further values by comparing masks. Their order and their frequency have no effect.
 
+mod dotted;
 mod operands;
 
 use std::ops::Range;
 
+use hyper::StatusCode;
 use rustc_hash::FxHashMap;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::{error_words, traceback};
 use operands::{
-    expects_reason, is_error_name, is_rejected_name, last_word, names_failure, quoted, rest_of_path,
+    end_of, expects_reason, is_error_name, is_rejected_name, last_word, names_failure, quoted, rest_of_path,
 };
 
 /// Replaces a value.
@@ -86,9 +89,9 @@ fn is_unit(word: &str) -> bool {
 pub fn of_message(text: &str) -> String {
     let text = text.trim();
     if text.contains('\n') {
-        return mask(&super::error_words::of_any(text));
+        return mask(&error_words::of_any(text));
     }
-    mask(super::traceback::find(text).map_or(text, |found| found.exception))
+    mask(traceback::find(text).map_or(text, |found| found.exception))
 }
 
 /// Replaces the values in a text by `<*>`: words with a digit, quoted text, paths, URLs, hosts, addresses, booleans, the
@@ -96,7 +99,46 @@ pub fn of_message(text: &str) -> String {
 ///
 /// A run of values, with its units and brackets, is one value. An HTTP failure status stays, because 403 and 502 are
 /// different problems. Each run of white space becomes one blank, so padding makes no difference.
+///
+/// A text that has nothing but values keeps the words inside them, because its pattern would otherwise equal any other.
 pub fn mask(text: &str) -> String {
+    let masked = mask_values(text);
+    if masked.contains(char::is_alphanumeric) {
+        return masked;
+    }
+    let with_words = mask_within_words(text);
+    let is_word = |word: &str| word.chars().count() > 1 && !is_unit(word);
+    if with_words.split(|sign: char| !sign.is_alphanumeric()).any(is_word) { with_words } else { masked }
+}
+
+/// Replaces only the numbers, ids and constants between a text's signs: `/orders/<*>/items`.
+pub fn mask_within_words(text: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    let mut rest = text.trim();
+    while let Some(sign) = rest.chars().next() {
+        let length = rest.find(|sign: char| !sign.is_alphanumeric()).unwrap_or(rest.len());
+        let (word, after) = rest.split_at(length.max(sign.len_utf8()));
+        rest = after;
+
+        let value_end =
+            out.strip_suffix(['-', '.', ':', '_']).filter(|value| value.ends_with(ANY)).map(str::len);
+        let is_id =
+            (word.len() >= 8 || value_end.is_some()) && word.bytes().all(|byte| byte.is_ascii_hexdigit());
+        if sign.is_whitespace() {
+            out.push(' ');
+            rest = rest.trim_start();
+        } else if length == 0 || dotted::is_word(word) && !is_id && !is_constant(word) {
+            out.push_str(word);
+        } else if let Some(end) = value_end {
+            out.truncate(end);
+        } else {
+            out.push_str(ANY);
+        }
+    }
+    out
+}
+
+fn mask_values(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     // The ends of the quotations that stay.
     let (mut at, mut is_spaced, mut closings) = (0, false, Vec::new());
@@ -135,7 +177,11 @@ pub fn mask(text: &str) -> String {
         let after = &text[at + token.len()..];
         let is_value = match is_value {
             true => !is_status(token, &out, after, follows_request),
-            false => !is_spaced && is_user(token, &out) || is_rejected_name(token, &out, after),
+            false => {
+                !is_spaced && is_user(token, &out)
+                    || is_rejected_name(token, &out, after)
+                    || dotted::is_operand(token, &out)
+            }
         };
         if let Some(end) = joined_value_end(&out, token, is_value) {
             out.truncate(end);
@@ -176,7 +222,30 @@ fn is_status(token: &str, before: &str, after: &str, follows_request: bool) -> b
             || follows_request
             || before.ends_with("->")
             || word == "got" && next.is_empty()
-            || BEFORE_STATUS.iter().any(|known| word.ends_with(known)))
+            || BEFORE_STATUS.iter().any(|known| word.ends_with(known))
+            || is_beside_its_phrase(token, before, after)
+            || is_remark_on_failure(before, after))
+}
+
+/// Whether the standard phrase of a status precedes or follows it: `Not Found: 404`, `(401) unauthorized`.
+fn is_beside_its_phrase(status: &str, before: &str, after: &str) -> bool {
+    const SIGNS: [char; 8] = [' ', ':', '-', ',', '(', ')', '[', ']'];
+    let Some(phrase) = status.parse::<StatusCode>().ok().and_then(|status| status.canonical_reason()) else {
+        return false;
+    };
+    let (before, after) = (end_of(before).trim_end_matches(SIGNS), after.trim_start_matches(SIGNS));
+    let neighbours = [before.get(before.len().saturating_sub(phrase.len())..), after.get(..phrase.len())];
+    neighbours.into_iter().flatten().any(|words| words.eq_ignore_ascii_case(phrase))
+}
+
+/// Whether a number is alone in brackets after words about a failure: `Rate limited (429)`.
+fn is_remark_on_failure(before: &str, after: &str) -> bool {
+    let is_alone =
+        before.ends_with('(') && after.starts_with(')') || before.ends_with('[') && after.starts_with(']');
+    // A process's id follows its name without a blank.
+    is_alone
+        && before[..before.len() - 1].ends_with(' ')
+        && (names_failure(last_word(before).0) || error_words::names_failure(end_of(before).as_bytes()))
 }
 
 /// Whether a token is the name in `user=NAME`.
@@ -267,18 +336,18 @@ fn is_value(word: &str) -> bool {
             })
             || occurs_twice(b'\\')
     };
-    let is_label =
-        |label: &str| !label.is_empty() && label.bytes().all(|c| matches!(c, b'a'..=b'z' | b'-' | b'_'));
-    bytes.iter().any(u8::is_ascii_digit)
-        || is_path()
-        || word.trim_matches('@').contains('@')
-        || word.contains('.') && word.split('.').all(is_label) && (occurs_twice(b'.') || !names_failure(word))
+    let has_number = || {
+        bytes.iter().any(u8::is_ascii_digit)
+            && !dotted::is_failure_event(word)
+            && !traceback::is_exception_class(word)
+    };
+    has_number() || is_path() || word.trim_matches('@').contains('@') || dotted::is_address(word)
 }
 
 /// Returns the pattern of each mask, in the same order.
 ///
 /// Among masks that differ in one word, that word is a value if it has five variants, or two after `=`,
-/// and three other words remain. The names of errors stay. The result is merged again until it is stable.
+/// and three other words remain. The names of errors and of failures' events stay. The result is merged again until it is stable.
 pub fn merge(masks: &[&str]) -> Vec<String> {
     let mut patterns: Vec<String> = masks.iter().map(|mask| (*mask).to_owned()).collect();
     for _ in 0..MAX_ROUNDS {
@@ -356,7 +425,9 @@ fn widen(pattern: &str, variants: &FxHashMap<u64, usize>) -> Option<String> {
     for Slot { start, text, context } in words {
         let Some(&different) = variants.get(&context) else { continue };
         let before = &pattern[..start];
-        let is_reason = is_error_name(text) || expects_reason(before) && !before.ends_with(": ");
+        let is_reason = is_error_name(text)
+            || dotted::is_failure_event(text)
+            || expects_reason(before) && !before.ends_with(": ");
         if !is_reason && (different >= MIN_DIFFERENT_WORDS || before.trim_ascii_end().ends_with('=')) {
             wider.extend([&pattern[copied..start], ANY]);
             copied = start + text.len();
@@ -429,6 +500,79 @@ mod tests {
     }
 
     #[test]
+    fn dotted_names_of_events_stay_and_those_of_hosts_and_files_do_not() {
+        for name in [
+            "db.pool.exhausted",
+            "auth.login.failure",
+            "cache.miss",
+            "job.run.end",
+            "s3.upload.failed",
+            "user.sign_up",
+        ] {
+            for text in
+                [name.to_owned(), format!("worker reports {name} again"), format!("event={name} in worker")]
+            {
+                assert_eq!(mask(&text), text);
+            }
+        }
+        for name in [
+            "api.example.com",
+            "shared.io",
+            "redis.shop.svc.cluster.local",
+            "my-db.shop",
+            "notes.json",
+            "com.acme.shop",
+        ] {
+            assert_eq!(mask(&format!("no answer: {name} again")), "no answer: <*> again");
+        }
+        assert_eq!(mask("cannot connect to redis.shop, host=db.shop"), "cannot connect to <*>, host=<*>");
+
+        let events = ["failed", "refused", "expired", "timeout", "denied"]
+            .map(|end| format!("the worker reports db.{end} again"));
+        assert_eq!(merge(&events.each_ref().map(String::as_str)), events);
+    }
+
+    #[test]
+    fn a_text_of_values_keeps_their_words() {
+        for (text, pattern) in [
+            ("queue.disk.io", "queue.disk.io"),
+            ("worker-12.crashed", "worker-<*>.crashed"),
+            ("/v1/orders/6f1c2a9e-beef-4c1d-9a77-0242ac120002/items", "/v1/orders/<*>/items"),
+            ("10.0.0.1:80 5 ms", "<*>"),
+            ("6f1c2a9e-beef-4c1d-9a77-0242ac120002", "<*>"),
+        ] {
+            assert_eq!(mask(text), pattern);
+        }
+    }
+
+    #[test]
+    fn statuses_and_plain_words_of_a_failure_stay() {
+        for text in [
+            "Unauthorized (401)",
+            "sync: Too Many Requests [429]",
+            "Not Found: 404",
+            "403 - forbidden",
+            "Rate limited (429)",
+            "Cannot read the profile (503), giving up",
+            "psycopg2.OperationalError: server closed the connection",
+            "Could not load field definitions",
+            "Could not read user profile",
+            "Invalid file permissions",
+            "project settings not found",
+        ] {
+            assert_eq!(mask(text), text);
+        }
+        for (text, pattern) in [
+            ("worker (404) is ready", "worker (<*>) is ready"),
+            ("cannot start sshd[404]", "cannot start sshd[<*>]"),
+            ("Could not load field unit_price", "Could not load field <*>"),
+            ("Could not find module yaml", "Could not find module <*>"),
+        ] {
+            assert_eq!(mask(text), pattern);
+        }
+    }
+
+    #[test]
     fn a_wrapped_exception_has_its_root_cause() {
         let text = "RuntimeException: call failed\n\tat a.B.c(B.java:1)\nCaused by: A: x\nCaused by: OutOfMemoryError: heap";
         assert_eq!(of_message(text), "RuntimeException: call failed: OutOfMemoryError: heap");
@@ -463,7 +607,9 @@ mod tests {
         #[test]
         fn any_text_is_masked_without_its_numbers(text in r#"([a-f0-3 :/.,()<>'"=@\\\n]|://|é|→|語){0,40}"#) {
             let masked = mask(&text);
-            prop_assert!(!masked.contains(|c: char| c.is_ascii_digit()), "{masked}");
+            // A word such as `ec2` keeps its digit.
+            let is_number = |word: &str| word.starts_with(|c: char| c.is_ascii_digit()) || word.matches(char::is_numeric).count() > 1;
+            prop_assert!(!masked.split(|c: char| !c.is_alphanumeric()).any(is_number), "{masked}");
             prop_assert_eq!(masked.is_empty(), text.trim().is_empty());
         }
 

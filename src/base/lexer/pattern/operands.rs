@@ -9,7 +9,8 @@ const MAX_QUOTED: usize = 1000;
 const NEAR: usize = 120;
 
 /// Keys whose value says what went wrong.
-const REASON_KEYS: [&str; 14] = [
+const REASON_KEYS: [&str; 15] = [
+    "event",
     "error",
     "err",
     "message",
@@ -27,7 +28,7 @@ const REASON_KEYS: [&str; 14] = [
 ];
 
 /// Words with which an error rejects a name.
-const COMPLAINTS: [&str; 18] = [
+const COMPLAINTS: [&str; 19] = [
     "such",
     "no",
     "not",
@@ -46,6 +47,7 @@ const COMPLAINTS: [&str; 18] = [
     "malformed",
     "ambiguous",
     "find",
+    "resolve",
 ];
 
 /// Things that have names.
@@ -63,6 +65,14 @@ const LINKS: [&str; 28] = [
     "specified", "the", "to", "type", "value", "was", "with", "format", "length", "id",
 ];
 
+/// Words that form a compound with such a noun: `invalid file permissions`.
+#[rustfmt::skip]
+const COMPOUNDS: [&str; 30] = [
+    "access", "call", "configuration", "connection", "content", "contents", "count", "credentials", "definition", "definitions",
+    "descriptor", "details", "extension", "information", "input", "list", "mapping", "metadata", "mode", "output", "path",
+    "permissions", "profile", "response", "result", "schema", "settings", "signature", "size", "syntax",
+];
+
 /// Phrases that follow a name, and those that follow a noun and a name.
 const AFTER_NAME: [&str; 7] = [
     " ENOENT",
@@ -78,7 +88,7 @@ const AFTER_NOUN: [&str; 6] =
 
 /// `words` are in lower case.
 #[inline(always)]
-fn is_among<const N: usize>(word: &str, words: &[&str; N]) -> bool {
+pub(super) fn is_among<const N: usize>(word: &str, words: &[&str; N]) -> bool {
     for known in words {
         if known.len() == word.len() && known.eq_ignore_ascii_case(word) {
             return true;
@@ -91,7 +101,7 @@ fn start_of(text: &str, length: usize) -> &str {
     &text[..text.floor_char_boundary(length)]
 }
 
-fn end_of(text: &str) -> &str {
+pub(super) fn end_of(text: &str) -> &str {
     &text[text.ceil_char_boundary(text.len().saturating_sub(NEAR))..]
 }
 
@@ -250,9 +260,14 @@ pub(super) fn is_rejected_name(word: &str, before: &str, after: &str) -> bool {
             && !clause.contains("ould not ")
             && words.any(|word| is_among(word, &COMPLAINTS) || is_class(word));
     }
+    // In `could not load field labels`, the complaint is about the verb, so only the spelling shows a name.
+    let is_plain = word.bytes().skip(1).all(|byte| byte.is_ascii_lowercase());
+    let rejects =
+        |complaint: &str| is_among(complaint, &COMPLAINTS) && !(is_plain && is_among(complaint, &["not"]));
     let mut words = before.rsplit([' ']);
     words.next().is_some_and(|noun| is_among(noun, &NOUNS))
         && !is_among(word, &LINKS)
+        && !is_among(word, &COMPOUNDS)
         && !(is_among(word, &NOUNS) && after.starts_with([' ', ':']) && !is_followed(&AFTER_NOUN))
-        && (is_followed(&AFTER_NOUN) || words.take(2).any(|word| is_among(word, &COMPLAINTS)))
+        && (is_followed(&AFTER_NOUN) || words.take(2).any(rejects))
 }
