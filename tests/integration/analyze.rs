@@ -275,6 +275,127 @@ fn errors_are_grouped_by_reason_and_secrets_are_masked() {
     assert!(!found.to_string().contains(secret), "{found}");
 }
 
+/// The patterns of a log's error groups in alphabetical order, with their counts.
+#[track_caller]
+fn patterns_of(log: &str) -> Value {
+    let mut groups = columns(&report_of(log)["error_groups"], &["pattern", "count"]);
+    groups.as_array_mut().unwrap().sort_by_key(Value::to_string);
+    groups
+}
+
+/// An exception as each runtime prints it.
+const STACKS: [&str; 6] = [
+    "Traceback (most recent call last):\n  File \"/app/jobs.py\", line 12, in run\n    step()\nCLASS: WORDS",
+    "CLASS: WORDS\n    at run (/app/jobs.js:12:3)",
+    "shop.CLASS: WORDS\n\tat shop.Jobs.run(Jobs.java:12)",
+    "Shop.CLASS: WORDS\n   at Shop.Jobs.Run() in /src/Jobs.cs:line 12",
+    "/app/jobs.rb:12:in 'run': WORDS (CLASS)\n\tfrom /app/main.rb:3:in '<main>'",
+    "panic: CLASS: WORDS\n\ngoroutine 1 [running]:\nmain.run()\n\t/app/jobs.go:12 +0x1d",
+];
+
+/// Checks that a record, with two exceptions in place of `CLASS` and `WORDS`, gives a group for each.
+#[track_caller]
+fn assert_named_by_exception(record: &str) {
+    let exceptions =
+        [("AccessError", "the archive is locked"), ("TimeoutException", "the scanner is silent")];
+    let [first, second] =
+        exceptions.map(|(class, words)| record.replace("CLASS", class).replace("WORDS", words) + "\n");
+    let groups = patterns_of(&[&*first, &second, &first].concat());
+    for ((class, words), count) in exceptions.into_iter().zip([2, 1]) {
+        let names_it =
+            |group: &&Value| [class, words].iter().all(|part| group[0].as_str().unwrap().contains(part));
+        let found = groups.as_array().unwrap().iter().find(names_it);
+        assert_eq!(found.map(|group| &group[1]), Some(&json!(count)), "{record}\n{groups}");
+    }
+    assert_eq!(groups.as_array().unwrap().len(), 2, "{record}\n{groups}");
+}
+
+#[test]
+fn an_exception_names_its_group_in_any_field() {
+    let record = |members: &str| {
+        format!(r#"{{"time":"2026-05-04T09:00:00Z","level":"error","msg":"job failed",{members}}}"#)
+    };
+    for stack in STACKS {
+        let (text, lines) = (json!(stack), json!(Vec::from_iter(stack.lines())));
+        for members in [
+            format!(r#""@x":{text}"#),
+            format!(r#""error":"internal","context":{{"details":[{{"what":{text}}}]}}"#),
+            format!(r#""lines":{lines}"#),
+        ] {
+            assert_named_by_exception(&record(&members));
+        }
+    }
+    for members in [
+        r#""record":{"exception":{"type":"CLASS","value":"WORDS","traceback":true}}"#,
+        r#""exception":[{"exc_type":"CLASS","exc_value":"WORDS","frames":[{"name":"run"}]}]"#,
+        r#""error.type":"CLASS","error.message":"WORDS""#,
+        r#""thrown":{"message":"WORDS","name":"shop.CLASS"}"#,
+        r#""error_class":"Shop::CLASS","error":"WORDS""#,
+        r#""problem":["CLASS","WORDS"]"#,
+        r#""Exception":"Shop.CLASS: WORDS    at Shop.Jobs.Run()""#,
+        r#""error":"CLASS: WORDS","stacktrace":"main.run\n\t/app/jobs.go:12""#,
+    ] {
+        assert_named_by_exception(&record(members));
+    }
+
+    let quoted =
+        format!(r#""arguments":{{"text":{}}},"function":{{"name":"HandleError"}}"#, json!(STACKS[0]));
+    assert_eq!(patterns_of(&record(&quoted)), json!([["job failed", 1]]));
+}
+
+#[test]
+fn an_exception_names_its_group_in_a_text_log() {
+    for stack in &STACKS[..4] {
+        assert_named_by_exception(&format!("2026-05-04 09:00:00 ERROR job failed\n{stack}"));
+    }
+    for stack in &STACKS[4..] {
+        assert_named_by_exception(stack);
+    }
+    assert_named_by_exception(
+        "E, [2026-05-04T09:00:00.1 #3] ERROR -- : WORDS (CLASS)\n/app/jobs.rb:12:in 'run'",
+    );
+}
+
+#[test]
+fn a_failed_request_without_a_message_is_described() {
+    for members in [
+        r#""httpRequest":{"requestMethod":"POST","requestUrl":"https://shop.example/pay/ID?key=a","status":STATUS}"#,
+        r#""requestPath":"shop.example/pay/ID","requestMethod":"POST","responseStatusCode":"STATUS","message":"""#,
+        r#""OriginStatus":0,"DownstreamStatus":STATUS,"RequestMethod":"POST","RequestPath":"/pay/ID""#,
+        r#""upstream_status":"200","http_referer":"https://a.example/b","request":"POST /pay/ID HTTP/1.1","status":STATUS"#,
+        r#""log":{"file":{"path":"/var/a"}},"http":{"request":{"method":"post"},"response":{"status_code":STATUS}},"url":{"original":"/pay/ID"}"#,
+        r#""attributes":{"http.request.method":"POST","url.path":"/pay/ID","http.response.status_code":STATUS}"#,
+        r#""ClientRequestMethod":"POST","ClientRequestURI":"/pay/ID","EdgeResponseStatus":STATUS"#,
+    ] {
+        let record = |(id, status): (&str, &str)| {
+            let members = members.replace("ID", id).replace("STATUS", status);
+            format!("{{\"time\":\"2026-05-04T09:00:00Z\",\"level\":\"error\",{members}}}\n")
+        };
+        let log = [("17", "502"), ("18", "504"), ("19", "502")].map(record).concat();
+        assert_eq!(
+            patterns_of(&log),
+            json!([
+                ["POST /pay/<*>: HTTP 502 Bad Gateway", 2],
+                ["POST /pay/<*>: HTTP 504 Gateway Timeout", 1]
+            ]),
+            "{log}"
+        );
+        let shown = mcpp(["logs", "-"]).stdin(log).output().assert_code(0);
+        assert!(shown.text().contains(" POST /pay/18: HTTP 504 Gateway Timeout "), "{}", shown.text());
+    }
+
+    let record = |members: &str| format!(r#"{{"time":"2026-05-04T09:00:00Z","level":"error",{members}}}"#);
+    assert_eq!(
+        patterns_of(&record(r#""msg":"no stock","method":"GET","status":500"#)),
+        json!([["no stock", 1]])
+    );
+    assert_eq!(
+        patterns_of(&record(r#""error":"no stock","method":"GET","status":500"#)),
+        json!([["no stock", 1]])
+    );
+    assert_eq!(patterns_of(&record(r#""msg":"","shop":1"#)), json!([["no message", 1]]));
+}
+
 #[test]
 fn damaged_and_odd_input_is_counted_and_named() {
     let call = line(

@@ -46,6 +46,17 @@ pub fn members(s: &[u8], mut f: impl FnMut(JsonMember)) -> Option<usize> {
     object(s, at, MAX_DEPTH, &mut f)
 }
 
+/// The JSON text of each element, if `s` starts with a list.
+pub fn elements(s: &[u8]) -> Option<impl Iterator<Item = &[u8]> + Clone> {
+    let mut rest = s.strip_prefix(b"[")?;
+    Some(std::iter::from_fn(move || {
+        let start = rest.trim_ascii_start();
+        let (end, _) = value(start, 0, MAX_DEPTH)?;
+        rest = start[end..].trim_ascii_start().get(1..)?;
+        Some(&start[..end])
+    }))
+}
+
 /// Whether `s` is exactly one JSON object, ignoring surrounding whitespace.
 pub fn is_object(s: &[u8]) -> bool {
     members(s, |_| {}).is_some_and(|end| skip_whitespace(s, end) == s.len())

@@ -23,6 +23,7 @@ use crate::base::lexer::literals;
 
 use super::template::write_value;
 use crate::base::lexer::short_text::{BLOCK, append_with, find_outside, leading_bare_bytes};
+use failure_reason::FailedRequest;
 use sanitize::harmless_len;
 
 mod call_line;
@@ -123,7 +124,8 @@ impl Human {
         if row.fields_len == 0 {
             return Some(());
         }
-        if memchr::memchr(b'=', message).is_some()
+        if message.len() <= 1
+            || memchr::memchr(b'=', message).is_some()
             || message_is_whole_record(batch, row)
             || batch.origin(row).is_unwrapped()
         {
@@ -165,12 +167,16 @@ impl Human {
         let tool = ToolSummary::from_event(event);
         let mut scratch = Vec::new();
         let error = tool.as_ref().and_then(|tool| tool.error_message(batch, row, &mut scratch));
+        let may_be_request = row.level >= Some(Level::Warn) && error.is_none();
+        let request = if may_be_request { FailedRequest::from_event(event) } else { None };
+        let description = request.map(|request| request.to_string());
         let message = match error {
             Some(error) => error,
             None => batch.text.plain(row.message, &mut scratch),
         };
         let message = clean(message, self.terminal);
         let message = message.trim_end_matches(['\n', ' ']);
+        let message = description.as_deref().unwrap_or(message);
         let is_relayed = is_relayed_call(batch, row);
         let text = match &tool {
             Some(tool) if is_relayed => {
@@ -190,7 +196,8 @@ impl Human {
             write_exported_tool(event, message, out);
         }
         let is_unwrapped = batch.origin(row).is_unwrapped();
-        if !message_is_whole_record(batch, row) || is_unwrapped && !row.flags.has(RowFlags::JSON) {
+        let shows_whole_record = description.is_none() && message_is_whole_record(batch, row);
+        if !shows_whole_record || is_unwrapped && !row.flags.has(RowFlags::JSON) {
             let is_shown = |key: &[u8]| {
                 !is_relayed || RELAYED_KEYS.contains(&key) || tool.is_none() && REQUEST_KEYS.contains(&key)
             };

@@ -121,14 +121,8 @@ fn parse_with_unit(text: &[u8]) -> Option<Value<'static>> {
 
 /// The JSON text of each element, if the value is a list.
 pub fn elements(value: Value<'_>) -> Option<impl Iterator<Item = &[u8]> + Clone> {
-    let Value::Json([b'[', list @ ..]) = value else { return None };
-    let mut rest = list;
-    Some(std::iter::from_fn(move || {
-        let start = rest.trim_ascii_start();
-        let (end, _) = json::value(start, 0, json::MAX_DEPTH)?;
-        rest = start[end..].trim_ascii_start().get(1..)?;
-        Some(&start[..end])
-    }))
+    let Value::Json(list) = value else { return None };
+    json::elements(list)
 }
 
 /// Compares two plain values; `None` if they are not comparable.

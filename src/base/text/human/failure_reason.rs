@@ -1,5 +1,9 @@
 //! Finds where a record has the text of its error, and reduces that to the [error's words](error_words).
 
+mod exception;
+mod leaves;
+mod request;
+
 use std::borrow::Cow;
 use std::cell::RefCell;
 
@@ -11,16 +15,19 @@ use crate::base::recent_results::RecentResults;
 use crate::base::text::template::write_value;
 
 use super::{ERROR_KEYS, ToolSummary, clean, is_relayed_call};
+pub use exception::Exception;
+pub use request::FailedRequest;
 
 /// Maximum length of a reason, in characters.
 const MAX_LEN: usize = 300;
 
 /// Keys that are tried after [`ERROR_KEYS`].
-const MORE_KEYS: [&[u8]; 6] = [
+const MORE_KEYS: [&[u8]; 7] = [
     b"err.message",
     b"mcp.error.message",
     b"exception.message",
     STATUS_MESSAGE.as_bytes(),
+    b"panic",
     b"reason",
     b"result",
 ];
@@ -62,12 +69,12 @@ pub fn is_only_heading(event: &Event<'_>) -> bool {
     of_tool_error(event, name).is_empty()
 }
 
-/// The words of any record: those of its message, then those of its error field. Empty if it says nothing.
+/// The words of any record: those of its message, then those of its fields. Empty if it says nothing.
 pub fn of_record(event: &Event<'_>) -> String {
     let mut scratch = Vec::new();
     let message = clean(event.batch.text.plain(event.row().message, &mut scratch), true);
     let words = error_words::of_error(&message).unwrap_or_default();
-    let details = words_of_field(event, &ToolSummary::default()).unwrap_or_default();
+    let details = words_of_fields(event, &ToolSummary::default());
     if words.starts_with('{') && !details.is_empty() {
         // The message is the whole record.
         return truncated(&details);
@@ -81,7 +88,7 @@ pub(super) fn find(event: &Event<'_>, tool: &ToolSummary<'_>) -> String {
 }
 
 fn find_in(event: &Event<'_>, tool: &ToolSummary<'_>, message: &[u8]) -> String {
-    let of_field = words_of_field(event, tool).unwrap_or_default();
+    let of_field = words_of_fields(event, tool);
     if says_something(&of_field) {
         return truncated(&of_field);
     }
@@ -96,10 +103,23 @@ fn find_in(event: &Event<'_>, tool: &ToolSummary<'_>, message: &[u8]) -> String 
     truncated(&joined(&words_in(&message, tool), &of_field))
 }
 
-fn words_of_field(event: &Event<'_>, tool: &ToolSummary<'_>) -> Option<String> {
-    let mut text = Vec::new();
-    write_value(field(event)?, &mut text);
-    Some(words_in(&clean(&text, true), tool))
+/// The words of the error field, else those of an exception in any field, else the description of a failed request.
+fn words_of_fields(event: &Event<'_>, tool: &ToolSummary<'_>) -> String {
+    let words_of = |text: &[u8]| words_in(&clean(text, true), tool);
+    let mut of_field = String::new();
+    if let Some(value) = field(event) {
+        let mut text = Vec::new();
+        write_value(value, &mut text);
+        of_field = words_of(&text);
+    }
+    if says_something(&of_field) {
+        return of_field;
+    }
+
+    if let Some(exception) = Exception::from_event(event).filter(|exception| !exception.text.is_empty()) {
+        return words_of(exception.text.as_bytes());
+    }
+    FailedRequest::from_event(event).map_or(of_field, |request| request.to_string())
 }
 
 /// Appends details that the words lack.

@@ -4,7 +4,8 @@ use std::ops::Range;
 
 use mcpp::base::event::{Cell, Event, Field, Value};
 use mcpp::base::lexer::short_text::lossy_str;
-use mcpp::base::lexer::{error_words, traceback};
+use mcpp::base::lexer::{error_words, literals, traceback};
+use mcpp::base::text::human::failure_reason::{Exception, FailedRequest};
 use mcpp::base::text::human::{clean, failure_reason};
 use mcpp::base::text::template::write_value;
 use mcpp::mcp::calls::causes::{cached_mask, is_class};
@@ -12,16 +13,12 @@ use mcpp::mcp::calls::causes::{cached_mask, is_class};
 /// An example keeps this many bytes from its start, and as many from its end, where a traceback has its exception.
 const EXAMPLE_PART: usize = 8 << 10;
 
-/// Record keys that may contain a traceback.
-const TRACEBACK_KEYS: [&str; 7] =
-    ["exception", "exc_info", "traceback", "stack", "err.stack", "error.stack", "exception.stacktrace"];
-
 const NO_RELAYED_REASON: &str = "no reason in the call's record; the relay logs it with --errors";
 
 /// One error.
 #[derive(Debug)]
 pub struct ErrorText {
-    /// The place of its whole text: the message, followed by the fields with the reason and the traceback.
+    /// The place of its whole text: the message, followed by the fields with the reason and the exception.
     pub whole: Range<usize>,
     /// The one line that gives the cause.
     pub reason: String,
@@ -44,39 +41,46 @@ impl ErrorText {
         write_value(batch.cell_value(Cell::Text(row.message)), texts);
         let message_end = texts.len();
         let field = failure_reason::field(event);
-        if row.fields_len > 0 {
-            let tracebacks = batch.own_values(row, TRACEBACK_KEYS.map(str::as_bytes));
-            for value in field.into_iter().chain(tracebacks) {
-                if let Value::Text(_) | Value::Escaped(_) = value {
-                    let end = texts.len();
-                    texts.push(b'\n');
-                    write_value(value, texts);
-                    if texts[start..end].ends_with(&texts[end + 1..])
-                        || mcpp::base::lexer::literals::find(&texts[start..end], &texts[end + 1..]).is_some()
-                    {
-                        texts.truncate(end);
-                    }
-                }
+        let mut of_field = Vec::new();
+        write_value(field.unwrap_or(Value::Missing), &mut of_field);
+        let exception = Exception::from_event(event).unwrap_or_default();
+        for text in [&of_field, exception.text.as_bytes()] {
+            if !text.is_empty() && literals::find(&texts[start..], text).is_none() {
+                texts.push(b'\n');
+                texts.extend_from_slice(text);
             }
         }
-        let whole = lossy_str(&texts[start..]);
-        let traceback = traceback::find(&whole);
+
+        let parts =
+            [lossy_str(&texts[start..message_end]), lossy_str(&of_field), exception.text.as_str().into()];
+        let traceback = parts.iter().find_map(|part| Some((traceback::find(part)?, part.trim())));
         let mut reason = match &traceback {
-            Some(found) => one_line(&error_words::of_traceback(found, whole.trim())),
-            None => failure_reason::of_error(event, &texts[start..message_end]),
+            Some((found, part)) => one_line(&error_words::of_traceback(found, part)),
+            None => with_class(failure_reason::of_error(event, &texts[start..message_end]), &exception),
         };
         if reason.is_empty() {
-            reason = fallback_reason(event, is_relayed, &whole);
+            reason = fallback_reason(event, is_relayed, &lossy_str(&texts[start..]));
         }
 
-        let (mask, has_traceback) = (cached_mask(&reason), traceback.is_some());
-        let frame = traceback.and_then(|found| found.frame).map(|frame| one_line(&frame));
+        let request = FailedRequest::from_event(event).filter(|request| request.to_string() == reason);
+        let mask = request.map_or_else(|| cached_mask(&reason), |request| request.to_mask());
+        let has_traceback = traceback.is_some();
+        let frame = traceback.and_then(|(found, _)| found.frame).map(|frame| one_line(&frame));
         let is_bare = reason == NO_RELAYED_REASON
             || is_class(&reason)
             || !is_relayed && !has_traceback && failure_reason::is_only_heading(event);
         let is_only_exception = has_traceback && field.is_none() && texts.len() == message_end;
         let whole = start..texts.len();
         ErrorText { whole, reason, mask, is_bare, has_traceback, is_only_exception, frame }
+    }
+}
+
+/// Starts an error's words with the class that its record has in a field of its own.
+fn with_class(words: String, exception: &Exception) -> String {
+    match exception.class.as_deref() {
+        Some(class) if words.is_empty() || words.starts_with('{') => one_line(class),
+        Some(class) if !words.contains(class) => one_line(&format!("{class}: {words}")),
+        _ => words,
     }
 }
 
@@ -103,6 +107,7 @@ fn fallback_reason(event: &Event<'_>, is_relayed: bool, whole: &str) -> String {
         }
         Value::Missing if !whole.trim().is_empty() => one_line(&error_words::of_any(whole)),
         _ if is_relayed => NO_RELAYED_REASON.to_owned(),
+        Value::Missing => "no message".to_owned(),
         _ => "no reason in the call's record".to_owned(),
     }
 }
