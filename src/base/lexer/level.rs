@@ -194,6 +194,7 @@ fn level(name: u64) -> Option<(Level, bool)> {
         SUCCESS b"success"; CONFIG b"config"; WARN b"warn"; WARNING b"warning"; WRN b"wrn"; ERROR b"error"; ERR b"err";
         ERRO b"erro"; EROR b"eror"; SEVERE b"severe"; FATAL b"fatal"; FTL b"ftl"; FATA b"fata"; CRITICAL b"critical";
         CRIT b"crit"; CRT b"crt"; PANIC b"panic"; PNC b"pnc"; PANI b"pani"; ALERT b"alert"; EMERG b"emerg"; DPANIC b"dpanic";
+        NOTI b"noti";
     }
     Some(match name {
         INFO | INF => (Level::Info, false),
@@ -204,7 +205,7 @@ fn level(name: u64) -> Option<(Level, bool)> {
         FATAL | FTL | FATA | CRITICAL | CRIT | PNC | PANI | DPANIC | EMERG => (Level::Fatal, false),
         TRAC | FINER | FINEST | SILLY | VERBOSE | ALL => (Level::Trace, true),
         FINE => (Level::Debug, true),
-        NOTICE | SUCCESS | CONFIG => (Level::Info, true),
+        NOTICE | NOTI | SUCCESS | CONFIG => (Level::Info, true),
         CRT | PANIC | ALERT => (Level::Fatal, true),
         _ => return None,
     })

@@ -1,15 +1,18 @@
-//! Web server logs: common and combined format, uvicorn, morgan, gin, Envoy, nginx's error log.
+//! Web server logs: common and combined format, uvicorn, morgan, gin, Envoy, HAProxy, nginx's error log.
 //!
 //! * Access lines have no level.
 //! * The message starts at the request; client details become fields.
 
 use std::ops::Range;
 
-use super::FieldValue;
+use chrono::{DateTime, Datelike as _, NaiveDate, NaiveTime};
+
 use super::message::trimmed;
 use super::scanner::{LineScanner, word_end};
+use super::{FieldValue, LineTime};
+use crate::base::event::Nanos;
 use crate::base::lexer::key_value::{closing_quote, quoted_value, unquoted_value};
-use crate::base::lexer::timestamp::{self, TimeFormat};
+use crate::base::lexer::timestamp::{self, ParsedTime, TimeFormat};
 
 /// Parses `127.0.0.1 - - [22/Nov/2026:20:00:21 +0000] "POST /mcp HTTP/1.1" 200 237 "-" "agent"`, optionally prefixed
 /// with a virtual host, and the shorter lines of uvicorn and morgan.
@@ -25,6 +28,10 @@ pub(super) fn line(f: &mut LineScanner) -> bool {
         }
         client(f, 0..first);
         return f.done("access", request);
+    }
+    if let Some((stamp, frontend)) = haproxy(f, 0..first) {
+        f.set_time(stamp);
+        return f.done("access", frontend);
     }
     let Some(open) = f.find(first, b'[', 200) else { return false };
     if !f.starts(open.saturating_sub(1), b" [") {
@@ -114,6 +121,98 @@ pub(super) fn envoy(f: &mut LineScanner, at: usize) -> bool {
         }
     }
     f.done("access", at)
+}
+
+/// Extracts the fields of HAProxy's `option httplog` and `httpslog`, whose first word is `address`. Returns the time of the
+/// request and the offset of the frontend. See section 8.2.3 of HAProxy's configuration manual:
+///
+/// `10.0.1.2:33317 [06/Feb/2009:12:14:14.655] in static/srv1 10/0/30/69/109 200 2750 - - ---- 1/1/1/1/0 0/0 {a} "GET / HTTP/1.1"`
+fn haproxy(f: &mut LineScanner, address: Range<usize>) -> Option<(ParsedTime, usize)> {
+    if !f.starts(address.end, b" [") {
+        return None;
+    }
+    let line = f.line;
+    let colon = address.start + memchr::memrchr(b':', &line[address.clone()])?;
+    let stamp = timestamp::parse_at(line, address.end + 2).filter(|stamp| f.starts(stamp.end, b"] "))?;
+
+    let mut end = stamp.end + 1;
+    let [frontend, server, timers, status, bytes, _, _, termination, connections, queues] =
+        std::array::from_fn(|_| {
+            let start = f.skip(end);
+            end = word_end(line, start);
+            start..end
+        });
+    let slash = server.start + memchr::memchr(b'/', &line[server.clone()])?;
+    let numbers = [(&timers, 5), (&status, 1), (&bytes, 1), (&connections, 5), (&queues, 2)];
+    if numbers.iter().any(|(word, count)| count_numbers(&line[(*word).clone()]) != Some(*count)) {
+        return None;
+    }
+
+    // Captured headers have their quotes encoded. The length limit of a log line may have cut the request.
+    if let Some(quote) = f.find(queues.end, b'"', usize::MAX) {
+        request(f, quote + 1..f.find(quote + 1, b'"', usize::MAX).unwrap_or(line.len()));
+    }
+    // A status of -1 means that no response was sent. With `option logasap`, a sum so far starts with `+`.
+    let without_plus =
+        |number: Range<usize>| number.start + usize::from(line[number.start] == b'+')..number.end;
+    let total_time = timers.start + memchr::memrchr(b'/', &line[timers.clone()])? + 1..timers.end;
+    f.add_number("http.status", status);
+    f.add_number("http.bytes", without_plus(bytes));
+    if line[total_time.start] != b'-' {
+        duration(f, without_plus(total_time));
+    }
+    // An IPv6 address has no brackets. A Unix socket has its id in place of a port.
+    if is_address(&line[address.start..colon]) {
+        f.add_text("client.ip", address.start..colon);
+        f.add_number("client.port", colon + 1..address.end);
+    }
+    f.add_text("haproxy.frontend", frontend.clone());
+    f.add_text("haproxy.backend", server.start..slash);
+    f.add_text("haproxy.server", slash + 1..server.end);
+    f.add_text("haproxy.termination_state", termination);
+    Some((stamp, frontend.start))
+}
+
+/// The number of integers in a word such as `10/-1/+3`; `None` if it has anything else.
+fn count_numbers(word: &[u8]) -> Option<usize> {
+    let mut count = 0;
+    for number in word.split(|byte| *byte == b'/') {
+        let digits = number.strip_prefix(b"-").or(number.strip_prefix(b"+")).unwrap_or(number);
+        if digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {
+            return None;
+        }
+        count += 1;
+    }
+    Some(count)
+}
+
+/// Extracts the fields of HAProxy's HTTP log from the text after a syslog header. The header has the time at which the
+/// request ended, so the request's own time only completes it.
+pub(super) fn after_syslog(f: &mut LineScanner, at: usize) {
+    if !f.extract_fields {
+        return;
+    }
+    let Some((request, _)) = haproxy(f, at..f.word_end(at)) else { return };
+
+    f.out.time = match (f.out.time, request.time) {
+        (None, own) => Some(own),
+        (Some(LineTime::NoYear { month, day, of_day }), LineTime::Local(own)) => {
+            nearest_date(month, day, own).map(|date| LineTime::Local(date + of_day)).or(f.out.time)
+        }
+        (header, _) => header,
+    };
+}
+
+/// The start of the day with this date in the year that is nearest to `time`.
+fn nearest_date(month: u8, day: u8, time: Nanos) -> Option<Nanos> {
+    let year = DateTime::from_timestamp_nanos(time).year();
+    let start_in = |year| {
+        NaiveDate::from_ymd_opt(year, month.into(), day.into())?
+            .and_time(NaiveTime::MIN)
+            .and_utc()
+            .timestamp_nanos_opt()
+    };
+    (year - 1..=year + 1).filter_map(start_in).min_by_key(|start| start.abs_diff(time))
 }
 
 fn quoted(f: &mut LineScanner, name: &'static str, range: Range<usize>) {

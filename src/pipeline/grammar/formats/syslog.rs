@@ -8,7 +8,7 @@ use std::ops::Range;
 use super::logfmt;
 use super::message::{KeyValuePolicy, finish};
 use super::scanner::{LetterCase, LineScanner, is_name, level_at, word_end};
-use super::{FieldValue, LineTime, ParsedLine, key_values, own_level, parse_nested};
+use super::{FieldValue, LineTime, ParsedLine, access, key_values, own_level, parse_nested};
 use crate::base::event::Level;
 use crate::base::lexer::key_value::{closing_quote, quoted_value};
 use crate::base::lexer::timestamp;
@@ -107,6 +107,7 @@ fn prioritised_header(f: &mut LineScanner) -> bool {
     if let Some(end) = rfc5424(f, at) {
         f.add_field(super::FACILITY, facility);
         let start = f.skip(end);
+        access::after_syslog(f, start);
         return f.done("syslog", if f.starts(start, b"\xef\xbb\xbf") { start + 3 } else { start });
     }
 
@@ -205,6 +206,7 @@ fn parse_message(f: &mut LineScanner, at: usize) -> bool {
             return true;
         }
     }
+    access::after_syslog(f, start);
     finish(f, "syslog", start, KeyValuePolicy::Keep)
 }
 

@@ -2,6 +2,7 @@
 
 mod by_name;
 mod go;
+mod haproxy;
 mod java;
 mod layouts;
 mod loguru;

@@ -36,6 +36,10 @@ fn parses_server_lines() {
         ),
         ("POST /mcp took 200 ms", "none"),
         (
+            "2026-11-22 19:46:55.5+00:00 [noti] <0.44.0> ready",
+            "brackets 2026-11-22T19:46:55.5Z INFO [] <0.44.0> ready",
+        ),
+        (
             "2026/11/22 19:46:55 [error] 12#13: *1 open() \"/x\" failed, client: 10.0.0.1, server: _, request: \"GET /x HTTP/1.1\"",
             "nginx-error 2026-11-22T19:46:55 ERROR [] open() \"/x\" failed, client: 10.0.0.1, server: _, request: \"GET /x HTTP/1.1\" | process.pid: int 12 | thread.id: int 13 | nginx.connection: int 1 | client.ip: 10.0.0.1",
         ),
