@@ -249,7 +249,7 @@ impl Console {
         match stuck {
             MergeError::Consumer(cause) => self.error(cause),
             MergeError::TempFile(cause) => {
-                let temp_dir = temp_dir.unwrap_or_default();
+                let temp_dir = temp_dir.unwrap_or_else(std::env::temp_dir);
                 let destination =
                     format!("a temporary file in {} (TMPDIR selects another directory)", temp_dir.display());
                 SendError::Unreachable { destination, cause }

@@ -12,7 +12,7 @@
 //! * In a text file, frames after the source's first end of file are new, regardless of their timestamps. New frames
 //!   have the role [`FrameRole::New`].
 //! * Buffered frames keep their lease, which applies backpressure to a partition that is far ahead and limits memory to
-//!   the budget.
+//!   the budget. Each partition may exceed that by one chunk, so long frames wait in a [`BodyStore`].
 //! * With more than [`MAX_MERGED_PARTITIONS`] partitions and no window, the merge waits for none of them:
 //!   [`external_sort`] sorts all frames and emits them at the end. Sources then read 512 partitions at a time, which
 //!   bounds memory, open files and connections.
@@ -33,11 +33,13 @@ use crate::base::event::{Lease, NO_TIME, Nanos};
 
 use super::{Chunk, ChunkOrigin, Frame};
 
+mod body_store;
 pub mod external_sort;
 mod frame_queue;
 mod last_n;
 mod reorder_buffer;
 
+use body_store::{BodyStore, StoredBody};
 use external_sort::{ExternalSort, SortLimits};
 pub use frame_queue::FrameQueue;
 pub use last_n::{FrameRole, LastFrames};
@@ -46,6 +48,9 @@ use reorder_buffer::ReorderBuffer;
 /// With more partitions, frames are sorted through a temporary file, because each merged partition keeps a batch in
 /// memory and a file or connection open.
 const MAX_MERGED_PARTITIONS: usize = 512;
+
+/// A frame of this length is longer than a batch of ordinary records.
+const LONG_FRAME_BYTES: usize = 1 << 20;
 
 /// New frames stop waiting for the backlog after this long without input. Longer than any source needs to report that
 /// it has caught up.
@@ -89,6 +94,9 @@ pub struct TimeMerge {
     sort_fallback: Option<(usize, Option<usize>)>,
     /// The external sort, once in use.
     sorter: Option<ExternalSort>,
+    long_bodies: BodyStore,
+    /// Why one of them could not be read back. The next call reports it.
+    failure: Option<io::Error>,
 }
 
 /// Limits how long new frames wait.
@@ -145,6 +153,8 @@ struct ChunkRemainder {
     bytes: Vec<u8>,
     frames: Vec<Frame>,
     next: usize,
+    /// The bodies that are not in `bytes`, by the index of their frame.
+    long_bodies: VecDeque<(usize, StoredBody)>,
     arrived_at: Instant,
     /// Dropped with the last frame.
     _lease: Option<Arc<dyn Lease>>,
@@ -155,6 +165,29 @@ impl ChunkRemainder {
         let start = if self.next == 0 { 0 } else { self.frames[self.next - 1].end as usize };
         &self.bytes[start..self.frames[self.next].end as usize]
     }
+}
+
+/// Moves the long bodies of a chunk to a store. Their frames are then empty.
+fn store_long_bodies(chunk: &mut Chunk, store: &mut BodyStore) -> VecDeque<(usize, StoredBody)> {
+    let mut stored = VecDeque::new();
+    let is_long = |at: usize| chunk.body(at).len() >= LONG_FRAME_BYTES;
+    if chunk.bytes.len() < LONG_FRAME_BYTES || !(0..chunk.frames.len()).any(is_long) {
+        return stored;
+    }
+
+    let bytes = std::mem::take(&mut chunk.bytes);
+    let mut start = 0;
+    for (at, frame) in chunk.frames.iter_mut().enumerate() {
+        let body = &bytes[start..frame.end as usize];
+        start = frame.end as usize;
+        if body.len() >= LONG_FRAME_BYTES {
+            stored.push_back((at, store.store(body)));
+        } else {
+            chunk.bytes.extend_from_slice(body);
+        }
+        frame.end = chunk.bytes.len() as u32;
+    }
+    stored
 }
 
 impl MergePartition {
@@ -298,6 +331,7 @@ impl TimeMerge {
         chunk: &Chunk,
         mut emit: impl FnMut(&Frame, &[u8]),
     ) -> Result<(), MergeError> {
+        self.failure.take().map_or(Ok(()), Err)?;
         if self.in_order && !chunk.frames.is_empty() {
             // All initial partitions are registered before the first frame arrives.
             if let Some((_, last)) =
@@ -418,12 +452,20 @@ impl TimeMerge {
         if part.waiting.is_empty() {
             self.heads.push(Reverse((chunk.frames[0].order, number)));
         }
+        let long_bodies = store_long_bodies(&mut chunk, &mut self.long_bodies);
         let Chunk { bytes, frames, .. } = chunk;
         // Thousands of partitions may have a small chunk and its flushed last record each.
         if part.waiting.len() < 2 {
             part.waiting.reserve_exact(1);
         }
-        part.waiting.push_back(ChunkRemainder { bytes, frames, next: 0, arrived_at: now, _lease: lease });
+        part.waiting.push_back(ChunkRemainder {
+            bytes,
+            frames,
+            next: 0,
+            long_bodies,
+            arrived_at: now,
+            _lease: lease,
+        });
     }
 
     /// Emits all remaining frames at the end of the input.
@@ -448,6 +490,7 @@ impl TimeMerge {
                 result = emit(frame, body);
             }
         });
+        self.failure.take().map_or(Ok(()), Err)?;
         result.map_err(MergeError::Consumer)
     }
 
@@ -472,7 +515,17 @@ impl TimeMerge {
                     break;
                 }
                 let Some(segment) = part.waiting.front_mut() else { break };
-                emit(&segment.frames[segment.next], segment.body());
+                let frame = &segment.frames[segment.next];
+                match segment.long_bodies.pop_front_if(|(at, _)| *at == segment.next) {
+                    None => emit(frame, segment.body()),
+                    Some((_, stored)) => {
+                        self.long_bodies.release(&stored);
+                        match stored.read() {
+                            Ok(body) => emit(frame, &body),
+                            Err(cause) => self.failure = Some(cause),
+                        }
+                    }
+                }
                 segment.next += 1;
                 if segment.next == segment.frames.len() {
                     part.waiting.pop_front();

@@ -95,6 +95,8 @@ pub struct ExternalSort {
     bytes: Vec<u8>,
     headers: Vec<(FrameHeader, usize)>,
     arrived: u64,
+    /// The length of the longest body that was spilled.
+    longest: usize,
     temp_dir: PathBuf,
     spilled: Option<SpilledRuns>,
 }
@@ -109,6 +111,7 @@ impl ExternalSort {
             bytes: Vec::new(),
             headers: Vec::new(),
             arrived: 0,
+            longest: 0,
             temp_dir: std::env::temp_dir(),
             spilled: None,
         }
@@ -191,9 +194,11 @@ impl ExternalSort {
         self.spill()?;
         (self.bytes, self.headers) = Default::default();
         let Some(mut spilled) = self.spilled.take() else { return Ok(()) };
-        while spilled.runs.len() > self.limits.fan_in {
+        // Each run's reader may hold the longest frame.
+        let fan_in = (MERGE_BYTES / self.longest.max(1)).max(2).min(self.limits.fan_in);
+        while spilled.runs.len() > fan_in {
             let mut next = SpilledRuns::new(&self.temp_dir)?;
-            for group in spilled.runs.chunks(self.limits.fan_in) {
+            for group in spilled.runs.chunks(fan_in) {
                 next.begin();
                 spilled.merge::<io::Error>(group, self.limits.read_size, |header, body| {
                     next.push(header, body)
@@ -236,6 +241,7 @@ impl ExternalSort {
         let Some(spilled) = &mut self.spilled else { return Ok(()) };
         spilled.begin();
         for (header, start) in &self.headers {
+            self.longest = self.longest.max(header.length as usize);
             spilled.push(*header, &self.bytes[*start..*start + header.length as usize])?;
         }
         spilled.end()?;
@@ -244,6 +250,9 @@ impl ExternalSort {
         Ok(())
     }
 }
+
+/// Limit on the frames that the readers of a merge hold at once.
+const MERGE_BYTES: usize = 64 << 20;
 
 const WRITE_BUFFER_SIZE: usize = 256 << 10;
 

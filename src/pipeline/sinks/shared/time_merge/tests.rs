@@ -460,3 +460,24 @@ fn ended_partitions_are_forgotten_once_their_frames_are_emitted() {
     }
     assert!(merge.partitions.len() <= 4, "{}", merge.partitions.len());
 }
+
+#[test]
+fn long_frames_keep_their_place_and_do_not_wait_in_their_chunks() {
+    const PARTITIONS: usize = 40;
+    let long = |partition: usize| format!("{partition:02}").repeat(LONG_FRAME_BYTES);
+    let mut merge = TimeMerge::new(true);
+    add(&mut merge, PARTITIONS, NO_TIME, false, &[]);
+
+    for partition in 0..PARTITIONS {
+        let frames = [(1, "a"), (1000 - partition as Nanos, &*long(partition)), (2000, "z")];
+        assert_eq!(add(&mut merge, partition, 2000, true, &frames), "");
+    }
+    let chunks = merge.partitions.values().flat_map(|part| &part.waiting);
+    assert_eq!(chunks.map(|chunk| chunk.bytes.len()).sum::<usize>(), 2 * PARTITIONS);
+
+    let longs = String::from_iter((0..PARTITIONS).rev().map(long));
+    assert!(
+        add(&mut merge, PARTITIONS, 3000, true, &[])
+            == "a".repeat(PARTITIONS) + &longs + &"z".repeat(PARTITIONS)
+    );
+}
