@@ -8,6 +8,7 @@ pub mod ansi;
 pub mod client_entry;
 pub mod controls;
 pub mod csv;
+pub mod cut_text;
 pub mod date_order;
 pub mod encoding;
 pub mod error_words;

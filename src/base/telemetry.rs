@@ -29,8 +29,10 @@ pub struct Progress {
     pub unparsed: Counter,
     /// Lines kept as text because they violate the source's framing.
     pub misframed: Counter,
-    /// Records truncated at the size limit.
+    /// Records truncated at the size limit. Their ends are lost.
     pub truncated: Counter,
+    /// Joined records that have reached their limit. Their further lines start another record.
+    pub split: Counter,
     /// Cells left empty because the value has the wrong type.
     pub type_misses: Counter,
     /// Timestamps replaced by the container engine's time because they differ from it by over a day.

@@ -101,8 +101,8 @@ pub struct RunOutcome {
     pub can_replay: bool,
     /// No run follows, so the leftovers are lost.
     pub is_final: bool,
-    /// Records truncated at the size limit.
-    pub truncated: u64,
+    /// Joined records that were split at their limit.
+    pub split: u64,
     /// Name and counters of each branch.
     pub branches: Vec<(String, Arc<BranchCounters>)>,
 }
@@ -256,6 +256,7 @@ impl EngineState {
         progress.unparsed.add(counts.unparsed);
         progress.misframed.add(counts.misframed);
         progress.truncated.add(counts.truncated);
+        progress.split.add(counts.split);
         progress.type_misses.add(counts.type_misses);
         progress.implausible_times.add(counts.implausible_times);
         progress.redacted.add(counts.redacted);

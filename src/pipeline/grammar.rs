@@ -7,3 +7,4 @@ pub(crate) mod key_aliases;
 pub(crate) mod level_scale;
 pub(crate) mod line_prefix;
 pub(crate) mod line_shape;
+pub(crate) mod record_start;

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
 
 use crate::base::telemetry::Progress;
+use crate::base::telemetry::account::{Loss, LossCause};
 use crate::base::wording::count;
 use crate::pipeline::engine::RunOutcome;
 use crate::pipeline::engine::exit_code::{Ending, FinalAccount, Shortfall};
@@ -53,6 +54,7 @@ impl ReadOutcome {
             let logs = count(unnamed, "log");
             losses.push(format!("{logs} could not be read to the end; mcpp's own log has the reason"));
         }
+        losses.extend(self.run.account.loss_of(&LossCause::CutRecords).map(Loss::to_string));
         if self.run.dead_letters > 0 {
             losses.push(format!("{} could not be processed", count(self.run.dead_letters, "record")));
         }

@@ -111,12 +111,12 @@ fn line_of_100_mb_is_truncated_flagged_and_counted_in_bounded_memory() {
     let process = mcpp(["run", &pipeline, "--data-dir"]).args([dir.path().join("data")]).start();
     wait_until("the line behind it", || String::from_utf8_lossy(&export::bytes(&out)).contains("\"after\""));
     let peak = process.peak_rss_kib().unwrap();
-    assert!(peak < 75 * 1024, "{peak} KiB");
+    assert!(peak < 150 * 1024, "{peak} KiB");
     process.stop().assert_code(0);
     let events = export::read(&out);
     assert_messages(&[events[0].clone(), events[2].clone()], &["before", "after"]);
     assert_eq!(events[1]["cut"], true, "{}", export::message(&events[1]).len());
-    assert_eq!(export::message(&events[1]).len(), 1 << 20);
+    assert_eq!(export::message(&events[1]).len(), 16 << 20);
     assert_eq!(events.len(), 3);
 
     let mut process = mcpp(["logs", "-", "--format", "json"]).start_open(true);
@@ -125,10 +125,10 @@ fn line_of_100_mb_is_truncated_flagged_and_counted_in_bounded_memory() {
         process.write_stdin(&block);
     }
     let peak = process.peak_rss_kib().unwrap();
-    assert!(peak < 75 * 1024, "{peak} KiB");
+    assert!(peak < 150 * 1024, "{peak} KiB");
     process.write_stdin(b"\nafter\n");
     process.close_stdin();
-    let events = process.wait().assert_code(0).json();
+    let events = process.wait().assert_code(1).assert_stderr_contains("truncated: 1").json();
     assert_eq!(events.len(), 3);
     assert_eq!(events[1]["cut"], true);
     assert_eq!(export::message(&events[2]), "after");

@@ -78,6 +78,7 @@ mod log_text;
 mod logs;
 mod logstash;
 mod loki;
+mod long_records;
 mod long_run;
 mod manual;
 mod many_files;

@@ -123,6 +123,12 @@ impl Row {
         !self.flags.has(RowFlags::DEAD)
     }
 
+    /// Whether its text lacks the end of its line.
+    #[inline]
+    pub fn is_fragment(&self) -> bool {
+        self.flags.bits() & (RowFlags::TRUNCATED.bits() | RowFlags::PARTIAL.bits()) != 0
+    }
+
     /// The time to write as `timestamp`; [`NO_TIME`] if the event has none.
     #[inline]
     pub fn written_time(&self) -> Nanos {

@@ -35,8 +35,10 @@ pub struct BatchCounts {
     pub untimed: u64,
     /// Lines that violate the source's framing; kept as text.
     pub misframed: u64,
-    /// Records truncated at the size limit.
+    /// Records truncated at the size limit. Their ends are lost.
     pub truncated: u64,
+    /// Joined records that have reached their limit. Their further lines start another record.
+    pub split: u64,
     /// Values treated as missing because they do not match their field's type.
     pub type_misses: u64,
     /// Timestamps replaced by engine time because they differ from it by over a day.
@@ -73,6 +75,7 @@ impl BatchCounts {
         self.untimed += other.untimed;
         self.misframed += other.misframed;
         self.truncated += other.truncated;
+        self.split += other.split;
         self.type_misses += other.type_misses;
         self.implausible_times += other.implausible_times;
         self.partial_times += other.partial_times;

@@ -19,7 +19,7 @@ impl RowFlags {
     pub const EXTRACTED: RowFlags = RowFlags(1 << 5);
     /// A JSON document, possibly after a line header. The record's own fields are its members.
     pub const JSON: RowFlags = RowFlags(1 << 6);
-    /// A fragment that awaits its continuation (container engines split lines at 16 KiB).
+    /// The start of a line whose end has not come, as after a torn write (container engines split lines at 16 KiB).
     pub const PARTIAL: RowFlags = RowFlags(1 << 7);
     /// The line has no prefilter hit, so its text was not validated: see [`PrefilterHits`](super::PrefilterHits).
     pub const PREFILTER_MISS: RowFlags = RowFlags(1 << 8);

@@ -29,7 +29,7 @@ const PER_PIPELINE: &[Reader<Progress>] = &[
     (lookup("mcpp_pipeline_read_records_total"), |progress| progress.records.get()),
     (lookup("mcpp_pipeline_unparsed_records_total"), |progress| progress.unparsed.get()),
     (lookup("mcpp_pipeline_misframed_records_total"), |progress| progress.misframed.get()),
-    (lookup("mcpp_pipeline_cut_records_total"), |progress| progress.truncated.get()),
+    (lookup("mcpp_pipeline_cut_records_total"), |progress| progress.truncated.get() + progress.split.get()),
     (lookup("mcpp_pipeline_type_misses_total"), |progress| progress.type_misses.get()),
     (lookup("mcpp_pipeline_implausible_times_total"), |progress| progress.implausible_times.get()),
     (lookup("mcpp_pipeline_redacted_total"), |progress| progress.redacted.get()),

@@ -55,6 +55,8 @@ pub enum LossCause {
     SuspectedGaps,
     /// Messages that the kernel has dropped. Each second with any is also a gap.
     DroppedDatagrams,
+    /// Records whose ends are beyond the size limit.
+    CutRecords,
     /// Files and container logs that could not be read completely.
     UnreadableLogs,
     /// Containers whose log driver keeps no readable log. mcpp has lost nothing of them.
@@ -81,6 +83,7 @@ impl fmt::Display for Loss {
             LossCause::Gaps => write!(f, "gaps with records that were deleted unread: {count}"),
             LossCause::SuspectedGaps => write!(f, "gaps in which records may be missing: {count}"),
             LossCause::DroppedDatagrams => write!(f, "datagrams that the kernel dropped: {count}"),
+            LossCause::CutRecords => write!(f, "records that were too long and were truncated: {count}"),
             LossCause::UnreadableLogs => write!(f, "logs that could not be read completely: {count}"),
             LossCause::ContainersWithoutLog => write!(f, "containers without a readable log: {count}"),
             LossCause::DeadLetters(sink) => write!(f, "dead letters of sink {sink}: {count}"),
@@ -117,6 +120,11 @@ impl Account {
         let is_mention =
             |loss: &Loss| matches!(loss.cause, LossCause::SuspectedGaps | LossCause::ContainersWithoutLog);
         self.has_lost_position || !self.losses.iter().all(is_mention)
+    }
+
+    /// The losses of one cause.
+    pub fn loss_of(&self, cause: &LossCause) -> Option<&Loss> {
+        self.losses.iter().find(|loss| loss.cause == *cause)
     }
 
     /// The fault of a component.
@@ -187,6 +195,7 @@ impl Progress {
         account.add_loss(LossCause::Gaps, confirmed);
         account.add_loss(LossCause::DroppedDatagrams, self.read.dropped_datagrams.get());
         account.add_loss(LossCause::SuspectedGaps, suspected);
+        account.add_loss(LossCause::CutRecords, self.truncated.get());
         let without_log = self.read.without_log.get();
         let unreadable = self.read.failed.get().saturating_sub(self.read.recovered.get() + without_log);
         account.add_loss(LossCause::UnreadableLogs, unreadable);

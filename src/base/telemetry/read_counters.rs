@@ -63,8 +63,6 @@ pub struct ReadCounters {
     pub gap_bytes: Counter,
     /// The datagrams in the gaps of [`GapCause::Overflow`].
     pub dropped_datagrams: Counter,
-    /// Lines truncated by the reader at the maximum record size.
-    pub truncated_lines: Counter,
     /// The number and the log of the latest gap of each cause.
     latest_gaps: Mutex<BTreeMap<GapCause, (u64, String)>>,
     /// The id of each of the latest containers whose log has failed, and the message.

@@ -32,6 +32,7 @@ use crate::pipeline::sources::shared::file_reader::decode_stream_as;
 use crate::pipeline::sources::shared::idle_timer::IdleTimer;
 use crate::pipeline::sources::shared::last_read::{LastRead, UnreadText};
 use crate::pipeline::sources::shared::path_patterns::{longest, validate_line_limit};
+use crate::pipeline::sources::shared::sender::MAX_BATCH_BYTES;
 use crate::pipeline::sources::shared::{
     PartitionSender, PartitionStart, RunMode, Shutdown, Source, SourceError, SourceKind, SourceSender,
     stream_schema,
@@ -165,6 +166,8 @@ fn spawn_reader(
 struct StdinBuffer {
     pieces: Receiver<StdinPiece>,
     pending: Vec<u8>,
+    /// The length of the whole lines in `pending`. A long line is thus searched for its end only once.
+    lines_len: usize,
     /// Bytes sent or skipped.
     offset: u64,
     skipping: bool,
@@ -216,17 +219,28 @@ impl StdinBuffer {
             self.offset += skipped as u64;
             new = &new[skipped..];
         }
+        if let Some(end) = memrchr(b'\n', new) {
+            self.lines_len = self.pending.len() + end + 1;
+        }
         self.pending.extend_from_slice(new);
+    }
+
+    /// Removes the first `length` bytes.
+    fn consume(&mut self, length: usize) {
+        self.pending.drain(..length);
+        self.lines_len = self.lines_len.saturating_sub(length);
+        if length > MAX_BATCH_BYTES {
+            self.pending.shrink_to_fit();
+        }
     }
 
     /// Bytes ready to send: complete lines, the start of an oversized line, or everything at EOF. After an error, such as the
     /// end of a cut archive, the last line is incomplete.
     fn ready(&self, max_line_bytes: usize) -> usize {
-        match memrchr(b'\n', &self.pending) {
-            Some(at) => at + 1,
-            None if self.pending.len() > max_line_bytes => max_line_bytes + 1,
-            None if self.ended && self.failed.is_none() => self.pending.len(),
-            None => 0,
+        match self.lines_len {
+            0 if self.pending.len() > max_line_bytes => max_line_bytes + 1,
+            0 if self.ended && self.failed.is_none() => self.pending.len(),
+            lines_len => lines_len,
         }
     }
 }
@@ -301,6 +315,7 @@ impl Stdin {
         let mut input = StdinBuffer {
             pieces,
             pending: Vec::new(),
+            lines_len: 0,
             offset: 0,
             skipping: false,
             ended: false,
@@ -348,7 +363,7 @@ impl Stdin {
         permit.buffer.clear();
         permit.buffer.extend_from_slice(&input.pending[..ready]);
         let offset = input.offset;
-        input.pending.drain(..ready);
+        input.consume(ready);
         input.offset += ready as u64;
         if permit.buffer.last() != Some(&b'\n') && !input.ended {
             input.skipping = true;

@@ -71,7 +71,7 @@ pub const KIND: StageKind = StageKind {
 };
 
 /// Default maximum size of a joined record.
-const DEFAULT_MAX_RECORD: usize = 1 << 20;
+const DEFAULT_MAX_RECORD: usize = crate::pipeline::sources::shared::decode::DEFAULT_LINE_LIMIT;
 
 thread_local! {
     /// Per-lane scratch space. It is kept out of the partition's state, which is cloned for every batch.

@@ -47,6 +47,10 @@ pub(super) fn explain_empty_period(progress: &Progress, since: Option<&str>, unt
 /// Reports the outcome of a run without a data directory.
 pub(super) fn report(outcome: &RunOutcome) {
     report_problems(outcome, None);
+    // The readers have reported the other losses when they happened.
+    if let Some(loss) = outcome.account.loss_of(&LossCause::CutRecords) {
+        print_notice(&format!("{loss}; a pipeline reads longer ones with `longest_line`"));
+    }
     report_leftovers(&outcome.leftovers, outcome.is_final);
 }
 
@@ -114,8 +118,8 @@ pub(super) fn report_problems(outcome: &RunOutcome, store: Option<&DlqLocation>)
             ));
         }
     }
-    if outcome.truncated > 0 {
-        print_notice(&format!("{} records were too long and were truncated", outcome.truncated));
+    if outcome.split > 0 {
+        print_notice(&format!("records of many lines that were too long and were split: {}", outcome.split));
     }
     for line in dead_letter_lines(outcome, store) {
         print_notice(&line);

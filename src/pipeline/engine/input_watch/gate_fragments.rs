@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 
-use crate::base::event::{Batch, Field, Identity, OutputStream, RowFlags};
+use crate::base::event::{Batch, Field, Identity, OutputStream, Row, RowFlags};
 use crate::base::telemetry::Counter;
 use crate::base::wording::count;
 use crate::pipeline::expr::Expr;
@@ -28,7 +28,7 @@ impl FragmentWatch {
             let row = &batch.rows[at];
             if row.flags.has(RowFlags::DAMAGED) {
                 self.cut.add(1);
-            } else if has_misframed && row.stream == OutputStream::None && !row.flags.has(RowFlags::EMITTED) {
+            } else if has_misframed && is_damaged(row) {
                 self.misframed.add(1);
             } else if row.flags.has(RowFlags::TRUNCATED) && needs_whole_record(gate, batch, at) {
                 self.truncated.add(1);
@@ -66,6 +66,12 @@ impl FragmentWatch {
         }
         obstacles
     }
+}
+
+/// Whether a row of a log with misframed lines is one of them.
+fn is_damaged(row: &Row) -> bool {
+    let is_torn = row.stream == OutputStream::None || row.flags.has(RowFlags::PARTIAL);
+    is_torn && !row.flags.has(RowFlags::EMITTED)
 }
 
 /// Whether the gate reads the record's text, or a field that its start lacks.

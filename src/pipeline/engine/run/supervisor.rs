@@ -168,8 +168,7 @@ impl Supervisor<'_> {
                 add_final_losses(&mut outcome, shared);
             }
         }
-        outcome.truncated =
-            shared.options.progress.truncated.get() + shared.options.progress.read.truncated_lines.get();
+        outcome.split = shared.options.progress.split.get();
         outcome.unreadable = shared.options.progress.read.failed.get();
         outcome.account = shared.options.progress.to_account();
         // Once the directory is unlocked, the socket belongs to the next run.

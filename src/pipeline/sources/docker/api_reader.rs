@@ -504,10 +504,6 @@ impl ApiReader {
         self.shared.report_gap(cause, &self.id, self.name(), origin, text);
     }
 
-    fn count_truncated(&mut self) {
-        self.shared.sender.progress().read.truncated_lines.add(std::mem::take(&mut self.splitter.truncated));
-    }
-
     fn give_up(mut self, why: String) -> ReadOutcome {
         tracing::warn!(container = %self.name(), why, "cannot get this container's log from the container engine; skipping it");
         self.shared.sender.progress().read.record_failed_container(&self.id, self.name(), &why);
@@ -546,7 +542,6 @@ impl ApiReader {
             };
             permit.buffer.clear();
             let more = self.splitter.drain_into(&mut permit.buffer, size, &mut self.cursor);
-            self.count_truncated();
             if !permit.buffer.is_empty() && !self.send_batch(permit) {
                 return false;
             }
@@ -785,7 +780,6 @@ impl ApiReader {
             }
             let mut rest = Vec::new();
             self.splitter.finish(&mut rest, &mut self.cursor);
-            self.count_truncated();
             self.report_omitted();
             if self.cursor.take_run_boundary() {
                 self.sender.send_marker(&self.cursor.streams, FlushReason::ContainerExit);

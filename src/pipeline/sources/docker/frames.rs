@@ -17,7 +17,7 @@ use crate::containers::log_frames::{HEADER_LEN, record_len};
 use crate::pipeline::sources::shared::decode::StreamPositions;
 use crate::pipeline::sources::shared::decode::docker_stream::{stream_of, time_of};
 
-/// Allowance for a record's prefix: a timestamp and a space.
+/// Allowance for a record's prefix: a timestamp and a space. Its surplus makes the decoder mark a cut record as truncated.
 const MAX_TIMESTAMP_BYTES: usize = 64;
 
 /// Docker splits lines into parts of this size.
@@ -368,8 +368,6 @@ pub(super) struct RecordSplitter {
     skip_line: bool,
     /// How much of the first line has been searched for its end.
     scanned: usize,
-    /// Records truncated since the reader last took this count.
-    pub(super) truncated: u64,
 }
 
 impl RecordSplitter {
@@ -384,7 +382,6 @@ impl RecordSplitter {
             skip: 0,
             skip_line: false,
             scanned: 0,
-            truncated: 0,
         }
     }
 
@@ -478,9 +475,6 @@ impl RecordSplitter {
             let from = self.consumed + HEADER_LEN;
             push_frame(out, stream, &self.buffer[from..from + kept]);
         }
-        if !whole {
-            self.truncated += 1;
-        }
         self.skip = length - kept;
         self.consumed += HEADER_LEN + kept;
         true
@@ -490,18 +484,12 @@ impl RecordSplitter {
         let unread = &self.buffer[self.consumed..];
         let found = memchr(b'\n', &unread[self.scanned.min(unread.len())..]).map(|at| self.scanned + at + 1);
         self.scanned = unread.len();
-        let (mut length, mut cut) = match found {
-            Some(length) if length <= self.max_record_bytes => (length, false),
-            None if unread.len() <= self.max_record_bytes => return false,
-            _ => (self.max_record_bytes, true),
+        let (length, cut) = match (first_part_len(&unread[..found.unwrap_or(unread.len())]), found) {
+            (Some(length), _) => (length, false),
+            (None, Some(length)) if length <= self.max_record_bytes => (length, false),
+            (None, None) if unread.len() <= self.max_record_bytes => return false,
+            (None, _) => (self.max_record_bytes, true),
         };
-        // Parts of a long line follow each other without a newline, each with the same time.
-        if let Some(space) = memchr(b' ', &unread[..length.min(MAX_TIMESTAMP_BYTES)]) {
-            let next = space + 1 + PART_BYTES;
-            if unread[..length].get(next..next + space + 1) == Some(&unread[..=space]) {
-                (length, cut) = (next, false);
-            }
-        }
         let line = &unread[..length];
         self.scanned = 0;
         if line.starts_with(ENGINE_ERROR_PREFIX) {
@@ -514,10 +502,7 @@ impl RecordSplitter {
             }
         }
         self.consumed += length;
-        if cut {
-            self.truncated += 1;
-            self.skip_line = true;
-        }
+        self.skip_line = cut;
         true
     }
 
@@ -541,6 +526,13 @@ impl RecordSplitter {
         self.buffer = Vec::new();
         (self.consumed, self.skip, self.skip_line, self.scanned) = (0, 0, false, 0);
     }
+}
+
+/// Parts of a long line follow each other without a newline, each with the same time.
+fn first_part_len(line: &[u8]) -> Option<usize> {
+    let space = memchr(b' ', &line[..line.len().min(MAX_TIMESTAMP_BYTES)])?;
+    let next = space + 1 + PART_BYTES;
+    line.get(next..)?.starts_with(&line[..=space]).then_some(next)
 }
 
 fn push_frame(out: &mut Vec<u8>, stream: u8, record: &[u8]) {

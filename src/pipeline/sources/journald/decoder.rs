@@ -20,7 +20,7 @@ use crate::base::event::{
 use crate::base::self_container;
 use crate::pipeline::sources::container_files::container_origin;
 use crate::pipeline::sources::shared::Decoder;
-use crate::pipeline::sources::shared::decode::partial_lines::{PartialLines, SourceRecord};
+use crate::pipeline::sources::shared::decode::partial_lines::{PartLink, PartialLines, SourceRecord};
 
 /// The starts of the names that number or time an entry. They differ between the lines of one record, and are not kept.
 const BOOKKEEPING: [&str; 7] = [
@@ -169,13 +169,14 @@ impl Decoder for JournalDecoder {
             let origin = *origins.entry(hash).or_insert_with(|| add_origin(batch, to_origin(&entry)));
 
             let mut lines = state.0.remove(writer).map(|(_, lines)| lines).unwrap_or_default();
-            lines.push(batch, &part, self.max_line_bytes, |_| true);
-            if let Some(row) = batch.rows.get_mut(row) {
-                row.origin = origin;
-                if entry.is_truncated() {
-                    row.flags.set(RowFlags::TRUNCATED);
-                    batch.counts.truncated += 1;
-                }
+            lines.push(batch, &part, self.max_line_bytes, PartLink::Order);
+            let added = &mut batch.rows[row..];
+            added.iter_mut().for_each(|row| row.origin = origin);
+            if let Some(last) = added.last_mut()
+                && entry.is_truncated()
+            {
+                last.flags.set(RowFlags::TRUNCATED);
+                batch.counts.truncated += 1;
             }
 
             // A busy journal is never idle, so its own times end the lines of the other writers.

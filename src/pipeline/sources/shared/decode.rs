@@ -4,7 +4,8 @@
 //!   too.
 //! * A line that does not match its framing is kept as text and counted.
 //! * Framing is detected from content ([`sniff`]), never from a file name.
-//! * A record over the length limit is truncated, whether or not its end was read.
+//! * A record over the length limit is truncated, whether or not its end was read. That counts as a loss.
+//! * A record that follows a torn write is a record of its own, and the torn text is kept.
 //! * Decoding depends only on the bytes and the state, never on batch boundaries. Only the search for a log's zone
 //!   also uses the read times.
 
@@ -52,8 +53,8 @@ use crate::base::event::{
 };
 use crate::base::lexer::encoding::without_mark;
 
-/// Default record length limit, in bytes.
-pub const DEFAULT_LINE_LIMIT: usize = 1 << 20;
+/// Default record length limit, in bytes. A tool's result with a screenshot has several MiB.
+pub const DEFAULT_LINE_LIMIT: usize = 16 << 20;
 
 /// Lowest configurable limit: a 16 KiB part of a split line can grow sixfold when JSON-escaped.
 pub const MIN_LINE_LIMIT: usize = 128 << 10;

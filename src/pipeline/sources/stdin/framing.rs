@@ -35,7 +35,7 @@ impl Read for StdinBuffer {
             return Err(io::ErrorKind::WouldBlock.into());
         }
         let length = self.pending.as_slice().read(buf)?;
-        self.pending.drain(..length);
+        self.consume(length);
         self.failed.take_if(|_| length == 0).map_or(Ok(length), Err)
     }
 }

@@ -477,6 +477,7 @@ impl<'a> MultilineBatch<'a> {
             (None, Multiline::Off) => complete(),
             (Some(_), _) if is_call_line(line.view) => complete(),
             (Some(_), _) => ContinuationState::new(RecordClass::Text),
+            _ if line.row.is_fragment() && line.view.starts_with(b"{") => complete(),
             // A cut line of an export does not open a document of several lines.
             _ if self.reads_exports
                 && !line.stored().ends_with(b"}")
@@ -551,7 +552,7 @@ impl<'a> MultilineBatch<'a> {
         if let Some(held) = &mut open.buffered {
             held.cut = true;
         }
-        self.batch.counts.truncated += 1;
+        self.batch.counts.split += 1;
     }
 
     /// Closes the records in other slots that have timed out by engine time `time`.

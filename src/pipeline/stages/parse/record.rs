@@ -3,6 +3,7 @@
 //! * The first bytes select JSON, logfmt, a log format's header or plain text.
 //! * The message is a span of the input if possible. Text is copied only to strip ANSI codes, unescape a header or undo
 //!   wrapping.
+//! * A truncated line gets the time, level and fields that its start shows.
 //! * Escaped text (Docker's json-file) is first parsed up to the first backslash. If the header ends before it, the
 //!   message stays escaped. A test checks this against the slow path.
 
@@ -21,6 +22,8 @@ use crate::base::event::time_resolution::{self, DefaultZone, ZoneState, set_time
 use crate::base::event::{
     Batch, Cell, Levels, Origin, OutputStream, RecordField, Row, RowFlags, SharedOrigin, Span, Text,
 };
+use crate::base::lexer::ansi;
+use crate::base::lexer::cut_text::Closing;
 use crate::base::lexer::short_text::split_lines;
 use crate::pipeline::grammar::formats;
 use crate::pipeline::grammar::formats::python_rich;
@@ -117,6 +120,12 @@ impl RecordParser {
         zone_state: &mut ZoneState,
         cx: RecordContext<'_>,
     ) -> ExtraFields {
+        if row.flags.has(RowFlags::TRUNCATED)
+            && let Some(extra) = self.read_cut(batch, row, zone_state, cx)
+        {
+            return extra;
+        }
+
         let raw = row.raw;
         let stored = batch.text.stored(raw);
         if cx.has_ansi && contains_ansi(stored, raw.is_escaped()) {
@@ -162,6 +171,41 @@ impl RecordParser {
         }
         let span = batch.text.make_plain(raw);
         self.read_plain(batch, row, span, zone_state, cx)
+    }
+
+    /// Parses a truncated line as if the object or the quotes in which it ends were closed. Returns `None`, and changes
+    /// nothing, if it ends in neither.
+    #[cold]
+    fn read_cut(
+        &mut self,
+        batch: &mut Batch,
+        row: &mut Row,
+        zone_state: &mut ZoneState,
+        cx: RecordContext<'_>,
+    ) -> Option<ExtraFields> {
+        // A user's pattern describes the text as it is.
+        if matches!(cx.format, ParseFormat::Text | ParseFormat::Rule(_) | ParseFormat::Pairs(_)) {
+            return None;
+        }
+
+        let mut text = Vec::new();
+        ansi::strip_into(batch.text.plain(row.raw, &mut Vec::new()), &mut text);
+        let closing = Closing::find(&text)?;
+        text.truncate(closing.kept);
+        text.extend_from_slice(&closing.signs);
+        let closed = batch.text.push(&text);
+        drop(text);
+
+        let extra = self.read_plain(batch, row, closed, zone_state, cx);
+        let message = row.message;
+        let kept_end = closed.start() + closing.kept;
+        if !row.flags.has(RowFlags::PARSED) || message == closed {
+            row.message = row.raw;
+        } else if message.is_side() && (closed.start()..kept_end).contains(&message.start()) {
+            // The closing signs are not the program's text.
+            row.message = message.slice(0, message.len().min(kept_end - message.start()));
+        }
+        Some(extra)
     }
 
     /// Fast check whether a line is dropped for its level. Handles lines that start with a time and level, which it

@@ -68,7 +68,7 @@ pub struct ParseOptions {
     pub timezone: Option<String>,
     /// Order of the parts of a date such as `03/04/2026`. Default: the order that the log's other dates show.
     pub date_order: Option<DateOrder>,
-    /// Maximum size of a joined record. Default: `1MiB`. Longer records are split, marked and counted.
+    /// Maximum size of a joined record. Default: `16MiB`. Longer records are split, marked and counted.
     pub max_record: Option<Size>,
     /// How to join lines into records. A map gives a fixed number of `lines`, or one regular expression: for the first
     /// line (`start`), the following lines (`continuation`), the last line (`end`), or all but the last (`unfinished`).

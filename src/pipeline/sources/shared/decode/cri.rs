@@ -4,17 +4,28 @@
 //!   colon are ignored.
 //! * The text is unescaped and may contain any bytes.
 //! * A malformed line is kept as text, with the time of the previous line.
+//! * A crash or a full disk leaves a line without its end, and the next record follows it directly. That record has a
+//!   header that is not older than the torn line's. A header that a program quotes is older.
 
-use memchr::memchr;
+use std::ops::Range;
 
-use super::partial_lines::SourceRecord;
+use memchr::{memchr, memrchr};
+
+use super::partial_lines::{PartLink, SourceRecord};
 use super::{
     ContainerLogState, file_offset, first_record_start, record_position, restore_text, row, take_text,
     truncated_len,
 };
 use crate::base::event::time::{TimeReader, parse_rfc3339};
 use crate::base::event::{Batch, FlushReason, Nanos, OutputStream, RowFlags, Span};
+use crate::base::lexer::literals;
 use crate::pipeline::sources::shared::Decoder;
+
+/// The length of the date with which a header starts.
+const DATE_LEN: usize = "2026-01-27".len();
+
+/// The greatest length of the time that follows it.
+const MAX_CLOCK_LEN: usize = "T16:47:30.123456789+02:00".len();
 
 /// Decodes the CRI log format.
 #[derive(Debug)]
@@ -51,8 +62,13 @@ impl Decoder for Cri {
         let mut at = first_record_start(batch, buf, seq);
         while at < buf.len() {
             let end = memchr(b'\n', &buf[at..]).map_or(buf.len(), |length| at + length);
-            seq += 1;
-            self.decode_line(state, batch, buf, at, end, seq);
+            loop {
+                seq += 1;
+                at = self.decode_record(state, batch, buf, at..end, seq);
+                if at == end {
+                    break;
+                }
+            }
             at = end + 1;
         }
         restore_text(batch, text);
@@ -65,17 +81,23 @@ impl Decoder for Cri {
 }
 
 impl Cri {
-    fn decode_line(
+    /// Decodes the first record of a line, and returns its end. That is the line's, unless the record is torn.
+    fn decode_record(
         &self,
         state: &mut ContainerLogState,
         batch: &mut Batch,
         buf: &[u8],
-        at: usize,
-        end: usize,
+        range: Range<usize>,
         seq: u64,
-    ) {
-        let line = &buf[at..end];
+    ) -> usize {
+        let at = range.start;
+        let line = &buf[range];
         let found = parse_header(line, &mut state.clock);
+        let next_record = if self.is_verbatim { None } else { find_next_record(line, found.as_ref()) };
+        let is_torn = next_record.is_some();
+        let line = &line[..next_record.unwrap_or(line.len())];
+        let end = at + line.len();
+
         let (time, stream) =
             found.as_ref().map_or((state.last_time, OutputStream::None), |f| (f.time, f.stream));
         state.last_time = time;
@@ -92,19 +114,50 @@ impl Cri {
             length = truncated_len(line, self.max_len).max(from);
             flags.set(RowFlags::TRUNCATED);
             batch.counts.truncated += 1;
+            state.parts.abandon(batch, stream);
         }
         let span = Span::in_buf(at + from, at + length);
-        batch.counts.misframed += u64::from(found.is_none());
-        if flags.has(RowFlags::TRUNCATED) || (!partial && state.parts.is_idle(stream)) {
+        batch.counts.misframed += u64::from(found.is_none() || is_torn);
+        let is_fragment = partial || is_torn && found.is_some();
+        if flags.has(RowFlags::TRUNCATED) || (!is_fragment && state.parts.is_idle(stream)) {
             let mut row = row(span, time, stream, seq, position);
             (row.flags, row.offset) = (flags, offset);
             batch.rows.push(row);
-            return;
+            return end;
         }
-        let part =
-            SourceRecord { bytes: &line[from..length], span, time, stream, seq, position, offset, partial };
-        state.parts.push(batch, &part, self.max_len, |_| true);
+
+        let bytes = &line[from..length];
+        let part = SourceRecord { bytes, span, time, stream, seq, position, offset, partial: is_fragment };
+        state.parts.push(batch, &part, self.max_len, PartLink::Order);
+        if is_torn {
+            state.parts.abandon(batch, stream);
+        }
+        end
     }
+}
+
+/// The start of a record that was appended to a torn line. `header` is the line's own, unless that is torn too.
+#[inline]
+fn find_next_record(line: &[u8], header: Option<&CriLine>) -> Option<usize> {
+    let text_start = header.map_or(1, |header| header.text_start);
+    let mut stream_at = text_start + DATE_LEN;
+    loop {
+        stream_at += literals::find(line.get(stream_at..)?, b" std")?;
+        let clock_from = stream_at.saturating_sub(MAX_CLOCK_LEN).max(text_start + DATE_LEN);
+        if let Some(clock_at) = memrchr(b'T', &line[clock_from..stream_at]) {
+            let start = clock_from + clock_at - DATE_LEN;
+            let next = parse_header(&line[start..], &mut TimeReader::default());
+            if next.is_some_and(|next| header.is_none_or(|header| next.time >= header.time)) {
+                return Some(start);
+            }
+        }
+        stream_at += 1;
+    }
+}
+
+/// Whether a line continues in the next record of its stream.
+pub(super) fn is_part(line: &[u8]) -> bool {
+    parse_header(line, &mut TimeReader::default()).is_some_and(|header| header.partial)
 }
 
 /// Parses the header of a line.

@@ -64,6 +64,23 @@ impl Framing {
         matches!(self, Framing::Docker | Framing::Cri)
     }
 
+    /// The length of whole lines without the parts at their end, whose line has not ended yet.
+    pub fn without_open_parts(self, mut lines: &[u8]) -> usize {
+        let is_part = match self {
+            Framing::Docker => json_file::is_part,
+            Framing::Cri => cri::is_part,
+            Framing::Lines(_) => return lines.len(),
+        };
+        while let Some(text) = lines.strip_suffix(b"\n") {
+            let start = memchr::memrchr(b'\n', text).map_or(0, |end| end + 1);
+            if !is_part(&text[start..]) {
+                break;
+            }
+            lines = &lines[..start];
+        }
+        lines.len()
+    }
+
     /// How the input has the parts of a long line.
     pub fn line_parts(self) -> LineParts {
         match self {

@@ -8,7 +8,7 @@
 use memchr::memchr;
 
 use super::json_file::SPLIT_LEN;
-use super::partial_lines::SourceRecord;
+use super::partial_lines::{PartLink, SourceRecord};
 use super::{
     ContainerLogState, Ordinals, StreamPositions, record_position, restore_text, row, take_text,
     truncated_len,
@@ -61,6 +61,7 @@ impl DockerStream {
             text = &text[..truncated_len(text, self.max_len)];
             flags.set(RowFlags::TRUNCATED);
             batch.counts.truncated += 1;
+            state.parts.abandon(batch, stream);
         }
         let start = at + HEADER_LEN + from;
         let span = Span::in_buf(start, start + text.len());
@@ -73,7 +74,8 @@ impl DockerStream {
         }
         let part =
             SourceRecord { bytes: text, span, time, stream, seq, position, offset: None.into(), partial };
-        state.parts.push(batch, &part, self.max_len, |first| self.until_newline || first == time);
+        let link = if self.until_newline { PartLink::Order } else { PartLink::SameTime };
+        state.parts.push(batch, &part, self.max_len, link);
     }
 }
 

@@ -4,6 +4,7 @@
 //!   returns a result only if the slow path would return the same (checked by property tests).
 //! * Text stays escaped.
 //! * A malformed line is kept as text, with the time of the previous line.
+//! * A crash or a full disk leaves a line without its end, and the next record follows it directly. Both are kept.
 //! * Docker splits long lines into parts of 16,384 bytes that share one timestamp. A part is joined to the next record
 //!   of its stream only if it has no newline, is at least that long when decoded, and the timestamps match, because a
 //!   container's final write may also lack a newline.
@@ -12,11 +13,11 @@ mod string_scan;
 
 use std::ops::Range;
 
-use memchr::{memchr, memrchr};
+use memchr::{memchr, memmem, memrchr};
 
 use string_scan::{has_unicode_escapes, scan_string};
 
-use super::partial_lines::SourceRecord;
+use super::partial_lines::{PartLink, SourceRecord};
 use super::{
     ContainerLogState, file_offset, first_record_start, record_position, restore_text, row, take_text,
     truncated_len,
@@ -24,10 +25,15 @@ use super::{
 use crate::base::event::json::{self, JsonType};
 use crate::base::event::time::{TimeReader, parse_rfc3339};
 use crate::base::event::{Batch, FlushReason, Nanos, OutputStream, Row, RowFlags, Span, escape};
+use crate::base::lexer::cut_text::whole_escapes_len;
+use crate::base::lexer::literals;
 use crate::pipeline::sources::shared::Decoder;
 
 /// Decoded length at which Docker splits a line (`defaultBufSize` of its copier).
 pub(super) const SPLIT_LEN: usize = 16 * 1024;
+
+/// The start of a line in Docker's layout. No valid line has it elsewhere, because the quotes of its text are escaped.
+const LINE_START: &[u8] = br#"{"log":""#;
 
 /// Decodes json-file.
 #[derive(Debug)]
@@ -72,7 +78,9 @@ impl Decoder for JsonFile {
             let end = memchr(b'\n', &buf[at..]).map_or(buf.len(), |length| at + length);
             seq += 1;
             let wanted = !hits.is_searched() || hits.any_within(at, end);
-            self.decode_line(state, batch, buf, at..end, seq, wanted);
+            if !self.decode_line(state, batch, buf, at..end, seq, wanted) {
+                seq = self.decode_malformed(state, batch, buf, at..end, seq);
+            }
             at = end + 1;
         }
         batch.hits = hits;
@@ -86,7 +94,8 @@ impl Decoder for JsonFile {
 }
 
 impl JsonFile {
-    #[inline]
+    /// Returns `false`, and adds nothing, if the line is malformed.
+    #[inline(always)]
     fn decode_line(
         &self,
         state: &mut ContainerLogState,
@@ -95,7 +104,7 @@ impl JsonFile {
         range: Range<usize>,
         seq: u64,
         wanted: bool,
-    ) {
+    ) -> bool {
         let at = range.start;
         let line = &buf[range];
         let found = if line.len() <= self.max_len {
@@ -103,9 +112,7 @@ impl JsonFile {
         } else {
             None
         };
-        let Some(found) = found else {
-            return self.push_malformed(state, batch, line, at, seq);
-        };
+        let Some(found) = found else { return false };
         state.last_time = found.time;
         batch.unicode_escapes |= found.unicode_escapes;
         let ordinal = state.ordinals.next(found.stream, found.time);
@@ -114,7 +121,8 @@ impl JsonFile {
         if self.is_verbatim {
             let span = Span::in_buf(at, at + line.strip_suffix(b"\r").unwrap_or(line).len());
             batch.unicode_escapes = true;
-            return batch.rows.push(Row { offset, ..row(span, found.time, found.stream, seq, position) });
+            batch.rows.push(Row { offset, ..row(span, found.time, found.stream, seq, position) });
+            return true;
         }
         let (from, to) = found.log;
         let (length, whole) = without_newline(&line[from..to]);
@@ -126,7 +134,7 @@ impl JsonFile {
                 row.flags.set(RowFlags::PREFILTER_MISS);
             }
             batch.rows.push(row);
-            return;
+            return true;
         }
         let bytes = &line[from..from + length];
         let part = SourceRecord {
@@ -139,10 +147,40 @@ impl JsonFile {
             offset,
             partial,
         };
-        state.parts.push(batch, &part, self.max_len, |time| time == found.time);
+        state.parts.push(batch, &part, self.max_len, PartLink::SameTime);
+        true
     }
 
+    /// Adds a malformed line, or the records of a torn one. Returns the last one's seq.
     #[cold]
+    fn decode_malformed(
+        &self,
+        state: &mut ContainerLogState,
+        batch: &mut Batch,
+        buf: &[u8],
+        range: Range<usize>,
+        mut seq: u64,
+    ) -> u64 {
+        let line = &buf[range.clone()];
+        let last = memmem::rfind(line, LINE_START).filter(|start| *start > 0);
+        let is_torn = !self.is_verbatim && last.is_some_and(|start| is_line(&line[start..]));
+        if !is_torn {
+            self.push_malformed(state, batch, line, range.start, seq);
+            return seq;
+        }
+
+        let mut start = range.start;
+        let ends = memmem::find_iter(line, LINE_START).filter(|at| *at > 0).map(|at| range.start + at);
+        for end in ends.chain([range.end]) {
+            if !self.decode_line(state, batch, buf, start..end, seq, true) {
+                self.push_malformed(state, batch, &buf[start..end], start, seq);
+            }
+            start = end;
+            seq += 1;
+        }
+        seq - 1
+    }
+
     fn push_malformed(
         &self,
         state: &mut ContainerLogState,
@@ -156,16 +194,30 @@ impl JsonFile {
         let position = record_position(batch, at, ordinal, seq);
         let mut flags = RowFlags::default();
         let mut length = line.strip_suffix(b"\r").unwrap_or(line).len();
+        let mut span = Span::in_buf(at, at + length);
         if length > self.max_len {
             length = truncated_len(line, self.max_len);
+            span = match text_of_cut_line(&line[..length]) {
+                Some(text) if !self.is_verbatim => Span::in_buf(at + text.start, at + text.end).escaped(true),
+                _ => Span::in_buf(at, at + length),
+            };
             flags.set(RowFlags::TRUNCATED);
             batch.counts.truncated += 1;
+        } else if line.starts_with(LINE_START) && !line.trim_ascii_end().ends_with(b"}") {
+            flags.set(RowFlags::PARTIAL);
         }
         batch.counts.misframed += 1;
-        let mut row = row(Span::in_buf(at, at + length), state.last_time, OutputStream::None, seq, position);
+        let mut row = row(span, state.last_time, OutputStream::None, seq, position);
         (row.flags, row.offset) = (flags, file_offset(batch, at));
         batch.rows.push(row);
     }
+}
+
+/// The escaped text of a line that the length limit has cut within it.
+fn text_of_cut_line(line: &[u8]) -> Option<Range<usize>> {
+    let text = line.strip_prefix(LINE_START)?;
+    let length = whole_escapes_len(text);
+    escape::is_escaped(&text[..length]).then_some(LINE_START.len()..LINE_START.len() + length)
 }
 
 /// Parses a line in Docker's usual layout. On `None`, fall back to [`parse_slow`]. The text is validated only if the
@@ -173,12 +225,16 @@ impl JsonFile {
 // Inlined because returning the result through memory costs more than the parsing.
 #[inline(always)]
 fn parse_fast(line: &[u8], clock: &mut TimeReader, wanted: bool) -> Option<JsonFileLine> {
-    const HEAD: usize = br#"{"log":""#.len();
-    let rest = line.strip_prefix(br#"{"log":""#)?;
+    const HEAD: usize = LINE_START.len();
+    let rest = line.strip_prefix(LINE_START)?;
     let (log, stream, time) = match parse_fixed_suffix(rest, clock) {
         Some(found) => found,
         None => parse_suffix(rest, clock)?,
     };
+    // Validation finds a torn line too. One without a hit may still hide a record that a level filter selects.
+    if !wanted && literals::find(&rest[..log], LINE_START).is_some() {
+        return None;
+    }
     let log = (HEAD, HEAD + log);
     let unicode_escapes = wanted && validate_log(line, log.0, log.1)?;
     Some(JsonFileLine { log, stream, time, unicode_escapes })
@@ -294,6 +350,12 @@ fn parse_slow(line: &[u8]) -> Option<JsonFileLine> {
 /// The time and the stream of a line.
 pub(super) fn time_and_stream(line: &[u8], clock: &mut TimeReader) -> Option<(Nanos, OutputStream)> {
     parse_fast(line, clock, true).or_else(|| parse_slow(line)).map(|line| (line.time, line.stream))
+}
+
+/// Whether a line may continue in the next record of its stream.
+pub(super) fn is_part(line: &[u8]) -> bool {
+    let lacks_newline = |found: JsonFileLine| !without_newline(&line[found.log.0..found.log.1]).1;
+    line.len() > SPLIT_LEN && parse_fast(line, &mut TimeReader::default(), false).is_some_and(lacks_newline)
 }
 
 /// Whether a line is unambiguously json-file. Requires `log`, because application JSON logs have a `time` too.

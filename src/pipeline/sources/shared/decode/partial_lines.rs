@@ -2,7 +2,10 @@
 //!
 //! * Parts are buffered until the last one arrives, up to the record length limit per stream.
 //! * After a timeout flush, the rest of the line becomes a separate record.
+//! * A line whose last part never comes does not absorb the next record: see [`PartLink`].
 //! * The joined record has the key, time and position of its first part.
+
+mod part_text;
 
 use serde::{Deserialize, Serialize};
 
@@ -10,6 +13,16 @@ use crate::base::event::escape::unescape_into;
 use crate::base::event::{
     Batch, EventKey, FileOffset, FlushReason, Nanos, OutputStream, Row, RowFlags, SECOND, Span,
 };
+use crate::base::lexer::json;
+use crate::pipeline::grammar::record_start::RecordStart;
+use part_text::PartText;
+
+/// Parts that a runtime logs within this time may stem from one call of a logger.
+const SAME_WRITE: Nanos = SECOND / 1000;
+
+/// A part of about this length has filled the buffer of a runtime, which has therefore split the line at an arbitrary
+/// byte. conmon's is the smallest, with 8 KiB.
+const FULL_PART_LEN: usize = 8000;
 
 /// Timeout after which a partial line is flushed, so that it is visible if the program stalls mid-line. The same as for
 /// multiline records joined by time.
@@ -24,10 +37,12 @@ pub(crate) struct PartialLines {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct PartialLine {
-    #[serde(rename = "text", with = "base64_text")]
-    bytes: Vec<u8>,
+    text: PartText,
     escaped: bool,
     time: Nanos,
+    /// The time of its last part, if it has several.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    last_time: Option<Nanos>,
     seq: u64,
     #[serde(rename = "place")]
     position: u64,
@@ -39,6 +54,15 @@ struct PartialLine {
     /// The record length limit was reached.
     #[serde(rename = "full")]
     truncated: bool,
+}
+
+/// What shows that a record continues the unfinished line of its stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum PartLink {
+    /// All parts of a line have the same time.
+    SameTime,
+    /// Only their order. A text that starts a record by itself then shows that the line was torn.
+    Order,
 }
 
 /// One record of the source, a whole line or a part.
@@ -70,18 +94,17 @@ impl PartialLines {
         self.buffered[stream as usize].is_none()
     }
 
-    /// Adds a record as a row, or buffers it. `joins` receives the time of the buffered line and decides whether the
-    /// record continues it.
+    /// Adds a record as a row, or buffers it.
     pub(crate) fn push(
         &mut self,
         batch: &mut Batch,
         part: &SourceRecord<'_>,
         max_len: usize,
-        joins: impl Fn(Nanos) -> bool,
+        link: PartLink,
     ) {
         let slot = &mut self.buffered[part.stream as usize];
         if let Some(mut line) = slot.take() {
-            if joins(line.time) {
+            if line.is_continued_by(part, link) {
                 line.append(part, max_len);
                 batch.counts.joined += 1;
                 if part.partial {
@@ -91,13 +114,20 @@ impl PartialLines {
                 }
                 return;
             }
-            line.emit(batch, part.stream, false);
+            line.emit(batch, part.stream, true);
         }
         if part.partial {
             *slot = Some(PartialLine::new(part, batch.seeds[0]));
             return;
         }
         batch.rows.push(part.to_row());
+    }
+
+    /// Emits the unfinished line of a stream, whose end cannot come any more.
+    pub(crate) fn abandon(&mut self, batch: &mut Batch, stream: OutputStream) {
+        if let Some(line) = self.buffered[stream as usize].take() {
+            line.emit(batch, stream, true);
+        }
     }
 
     pub(crate) fn flush(&mut self, batch: &mut Batch, now: Nanos, reason: FlushReason) {
@@ -126,9 +156,10 @@ impl PartialLines {
 impl PartialLine {
     fn new(part: &SourceRecord<'_>, seed: u128) -> PartialLine {
         PartialLine {
-            bytes: part.bytes.to_vec(),
+            text: PartText::from(part.bytes),
             escaped: part.span.is_escaped(),
             time: part.time,
+            last_time: None,
             seq: part.seq,
             position: part.position,
             offset: part.offset,
@@ -138,29 +169,57 @@ impl PartialLine {
         }
     }
 
+    fn is_continued_by(&self, part: &SourceRecord<'_>, link: PartLink) -> bool {
+        if link == PartLink::SameTime {
+            return part.time == self.time;
+        }
+
+        let is_same_write =
+            part.time.abs_diff(self.last_time.unwrap_or(self.time)) < SAME_WRITE.unsigned_abs();
+        if is_same_write && self.text.len() >= FULL_PART_LEN {
+            return true;
+        }
+
+        let starts_record = match RecordStart::of(part.bytes) {
+            RecordStart::Certain => true,
+            // An unbuffered program writes the parts of its header one by one.
+            RecordStart::Likely => !is_same_write,
+            RecordStart::Unknown => false,
+        };
+        !starts_record || json::is_object(&[&self.text.to_bytes(), part.bytes].concat())
+    }
+
     fn append(&mut self, part: &SourceRecord<'_>, max_len: usize) {
-        // Escaping differs if the reader switched between the log file and the API mid-line.
+        self.records += 1;
+        self.last_time = Some(part.time);
+        if self.truncated {
+            return;
+        }
+
+        // Escaping differs if the reader switched between the log file and the API mid-line. The limit counts no escapes.
+        let fits = self.text.len() + part.bytes.len() <= max_len;
+        if self.escaped && !(part.span.is_escaped() && fits) {
+            let mut plain = Vec::new();
+            unescape_into(&self.text.to_bytes(), &mut plain);
+            self.text = PartText::from(&*plain);
+            self.escaped = false;
+        }
         let mut unescaped = Vec::new();
         let mut bytes = part.bytes;
-        if self.escaped != part.span.is_escaped() {
-            let escaped = if self.escaped { &self.bytes } else { part.bytes };
-            unescape_into(escaped, &mut unescaped);
-            if std::mem::take(&mut self.escaped) {
-                self.bytes = std::mem::take(&mut unescaped);
-            } else {
-                bytes = &unescaped;
-            }
+        if part.span.is_escaped() && !self.escaped {
+            unescape_into(bytes, &mut unescaped);
+            bytes = &unescaped;
         }
+
         // A part is added whole or not at all: escapes and characters are never split.
-        self.truncated |= self.bytes.len() + bytes.len() > max_len;
+        self.truncated = self.text.len() + bytes.len() > max_len;
         if !self.truncated {
-            self.bytes.extend_from_slice(bytes);
+            self.text.push(bytes);
         }
-        self.records += 1;
     }
 
     fn emit(self, batch: &mut Batch, stream: OutputStream, incomplete: bool) {
-        let span = batch.text.push(&self.bytes).escaped(self.escaped);
+        let span = batch.text.push(&self.text.to_bytes()).escaped(self.escaped);
         let mut row = super::row(span, self.time, stream, self.seq, self.position);
         (row.records, row.offset) = (self.records, self.offset);
         if self.truncated {
@@ -178,18 +237,5 @@ impl PartialLine {
             }
         };
         batch.rows.push(row);
-    }
-}
-
-mod base64_text {
-    use base64::prelude::{BASE64_STANDARD, Engine as _};
-    use serde::{Deserialize, Deserializer, Serializer, de::Error};
-
-    pub(super) fn serialize<S: Serializer>(bytes: &[u8], s: S) -> Result<S::Ok, S::Error> {
-        s.serialize_str(&BASE64_STANDARD.encode(bytes))
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(d: D) -> Result<Vec<u8>, D::Error> {
-        BASE64_STANDARD.decode(String::deserialize(d)?).map_err(D::Error::custom)
     }
 }

@@ -4,12 +4,12 @@ use std::borrow::Cow;
 use std::io::{self, BufRead, Read as _};
 
 use crate::base::lexer::timestamp::LineTime;
-use crate::pipeline::sources::shared::decode::mention_invalid_bytes;
+use crate::pipeline::sources::shared::decode::{DEFAULT_LINE_LIMIT, mention_invalid_bytes};
 use crate::pipeline::sources::shared::envelope::catalog::FORM_MEMBER;
 use crate::pipeline::sources::shared::envelope::fields::{Fields, Value, write_object};
 
-/// Limit on one record. The services' own limits are 1 MiB or less.
-pub(super) const MAX_RECORD: usize = 16 << 20;
+/// Limit on one record, which holds the longest line with its escapes and its envelope.
+pub(super) const MAX_RECORD: usize = 2 * DEFAULT_LINE_LIMIT;
 
 /// A part of an export.
 #[derive(Debug, PartialEq)]

@@ -20,11 +20,9 @@ use crate::base::telemetry::{Progress, TimeExtent};
 use crate::pipeline::skipping::{Dependence, RecordNeed};
 use crate::pipeline::sources::shared::DynDecoder;
 use crate::pipeline::sources::shared::backlog_limit::{
-    BacklogLimit, Outline, OutlinedRecord, TailLimit, TrialEvent, WINDOW_GROWTH,
+    BacklogLimit, FIRST_WINDOW, Outline, OutlinedRecord, TailLimit, TrialEvent, WINDOW_GROWTH,
 };
-use crate::pipeline::sources::shared::decode::{
-    DEFAULT_LINE_LIMIT, Framing, PrefixLayout, has_late_prefix, sniff,
-};
+use crate::pipeline::sources::shared::decode::{Framing, PrefixLayout, has_late_prefix, sniff};
 use period_sweep::PeriodSweep;
 
 mod period_sweep;
@@ -62,7 +60,7 @@ impl LogFormat {
 
     /// The margin that holds any record.
     pub fn safe_margin(self, limit: &BacklogLimit) -> u64 {
-        4 * limit.first_window * self.max_len.div_ceil(4 * DEFAULT_LINE_LIMIT) as u64
+        4 * limit.first_window * (self.max_len as u64).div_ceil(4 * FIRST_WINDOW)
     }
 }
 

@@ -634,7 +634,13 @@ impl Tail {
             open.position.size = text_end;
         }
 
-        let lines_len = batch_lines_len(text);
+        let mut lines_len = batch_lines_len(text);
+        let may_read_more = text_len == wanted && (wanted as u64) < available && wanted <= cx.max_len;
+        if may_read_more && let Some(length) = lines_len {
+            // The parts of a line stay in one batch. In a decoder, those of many files would wait outside the budget.
+            lines_len =
+                Some(open.position.format.without_open_parts(&text[..length])).filter(|length| *length > 0);
+        }
         let read = ReadFacts {
             available,
             wanted,

@@ -375,3 +375,52 @@ proptest! {
         prop_assert_eq!(whole, cut);
     }
 }
+
+#[test]
+fn the_limit_of_a_joined_record_counts_no_escapes() {
+    let part = "\"".repeat(SPLIT_LEN);
+    let mut input = vec![line(&part, "stdout", 1); 7];
+    input.push(line("end\n", "stdout", 1));
+
+    let (rows, _) = decode(&JsonFile::new(128 << 10), Identity::Container, input.concat().as_bytes(), 1);
+    assert!(!rows[0].cut && rows[0].text == (part.repeat(7) + "end").as_bytes());
+}
+
+#[test]
+fn a_line_beyond_the_limit_keeps_the_start_of_its_text() {
+    let text = "a\"é\u{1}".repeat(40);
+    for limit in 100..120 {
+        let (rows, _) = decode(&JsonFile::new(limit), Identity::File, line(&text, "stdout", 1).as_bytes(), 1);
+        assert!(
+            rows[0].cut && rows[0].text.len() > 30 && text.as_bytes().starts_with(&rows[0].text),
+            "{rows:?}"
+        );
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 64, ..crate::base::lexer::seeded() })]
+
+    #[test]
+    fn a_line_that_is_torn_at_any_byte_leaves_the_next_record_whole(
+        torn in r#"([a-z "\\]|\{"log":"){0,20}"#,
+        next in r#"([a-z "\\]|\{"log":"){0,20}"#,
+    ) {
+        let first = line(&format!("{torn}\n"), "stdout", 1);
+        let second = line(&format!("{next}\n"), "stderr", 2);
+        for length in 1..first.len() {
+            let input = format!("{}{second}", &first[..length]);
+            let (rows, _) = decode(&JsonFile::new(1 << 20), Identity::File, input.as_bytes(), 1);
+
+            let kept = if length == first.len() - 1 { &torn } else { &first[..length] };
+            let found = Vec::from_iter(rows.iter().map(|row| (&*row.text, row.seq)));
+            prop_assert_eq!(found, [(kept.as_bytes(), 1), (next.as_bytes(), 2)], "{}", input);
+            prop_assert_eq!(rows[1].stream, OutputStream::Stderr);
+
+            let mut without_hits = batch(Identity::File, input.as_bytes(), 0);
+            without_hits.hits.search(|_| {});
+            JsonFile::new(1 << 20).decode(&mut ContainerLogState::default(), &mut without_hits, 0);
+            prop_assert_eq!(decoded_rows(&without_hits), rows, "{}", input);
+        }
+    }
+}
