@@ -41,6 +41,7 @@ mod faults;
 mod field_model;
 mod fields;
 mod file_ids;
+mod file_names;
 mod file_paths;
 mod file_spool;
 mod filebeat;

@@ -33,6 +33,7 @@ use mcpp::read::{LINES, LogRequest, Period, ReadOptions, ReadOutcome};
 
 mod event_context;
 mod fail_on;
+mod file_names;
 mod follow_status;
 mod forward;
 mod hosts;
@@ -620,6 +621,7 @@ fn show(args: &LogsArgs, inputs: Inputs, period: Period, env: LogsEnvironment) -
         tail_context::count_only_matches(args, &mut read.plan);
     }
     hosts::name_records(args, host_names, &mut read.plan);
+    file_names::name_records(args, &inputs.list, &mut read.plan);
 
     if args.uses_default_tail(env) && args.follow {
         print_tail_hint(args, env);

@@ -4,6 +4,7 @@
 //! there.
 
 use crate::base::event::Level;
+use crate::base::event::field::FILE;
 use crate::base::event::json::{self, JsonMember, JsonType};
 use crate::base::lexer::export_line::SEQUENCE_KEY;
 use crate::pipeline::grammar::key_aliases::{KeyRole, role};
@@ -81,10 +82,11 @@ fn parse_header<'a>(
 /// Whether a document is an exported record. `is_file`: the source is not a container.
 pub fn is_export(text: &[u8], members: &[(JsonMember, Option<KeyRole>)], is_file: bool) -> bool {
     let head = parse_header(text, &mut members.iter().map(|(m, _)| m));
-    let is_archived =
-        || is_file && members.iter().any(|(m, _)| &text[m.key.0..m.key.1] == SEQUENCE_KEY.as_bytes());
+    // Only mcpp writes these keys, so they identify a record without a time.
+    let is_own_key = |key: &[u8]| key == SEQUENCE_KEY.as_bytes() || key == FILE.as_bytes();
+    let has_own_key = || is_file && members.iter().any(|(m, _)| is_own_key(&text[m.key.0..m.key.1]));
     head.is_some_and(|head| {
-        (head.has_time || is_archived()) && (head.has_origin || is_file && !head.has_stray_alias)
+        (head.has_time || has_own_key()) && (head.has_origin || is_file && !head.has_stray_alias)
     })
 }
 
