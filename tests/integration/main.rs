@@ -9,6 +9,7 @@ mod alerts;
 mod analyze;
 mod assistant;
 mod backup;
+mod bare_json;
 mod beats_source;
 mod bundle;
 mod causes;

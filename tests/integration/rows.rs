@@ -280,13 +280,9 @@ fn a_banner_is_no_unknown_format() {
     run_on("Shop MCP Server v1.2 running on stdio\nAllowed directories: [ '/data' ]\n", &["analyze"])
         .assert_no_stderr();
 
-    for log in [
-        "a|b|c\n",
-        "{\"a\":1}\n",
-        "Bus trap\n",
-        "Shop is running\nIllegal instruction\n",
-        &"Still running\n".repeat(50),
-    ] {
+    for log in
+        ["a|b|c\n", "Bus trap\n", "Shop is running\nIllegal instruction\n", &"Still running\n".repeat(50)]
+    {
         run_on(log, &["analyze"]).assert_stderr_contains("was not understood");
     }
 }

@@ -1,15 +1,17 @@
 //! Judges by a log's first records whether `parse` has understood its format.
 //!
+//! JSON is understood even without times and levels, but a condition on the level cannot judge it then.
+//!
 //! A read with an end asks for the verdict afterwards. Any other run warns as soon as the sample is large enough.
 
 mod banner;
 
-use crate::base::event::{Batch, Identity, NO_TIME, PartitionId};
+use crate::base::event::{Batch, Identity, NO_TIME, PartitionId, RowFlags, json};
 use crate::base::masking::mask_log_text;
 use crate::base::text::human::{bytes, clean};
 use banner::BannerSigns;
 
-/// A log of one record that is longer than this is a document of an unknown layout.
+/// A log of one record that is longer than this, and has no level and no call, is a document of an unknown layout.
 const HUGE_RECORD: u64 = 64 << 10;
 
 /// The length of a quoted first line, in characters.
@@ -26,12 +28,32 @@ pub(super) struct FormatSample {
     bytes: u64,
     lines: u64,
     joined: u64,
-    has_meaning: bool,
+    /// The JSON objects among the first records.
+    objects: u64,
+    /// The number of those first records.
+    judged: u64,
+    has_times: bool,
+    has_levels_or_calls: bool,
     is_table: bool,
     banner: BannerSigns,
+    /// Whether a condition of the run reads the level.
+    is_level_needed: bool,
+}
+
+/// Why a log's records may say less than they seem to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Objection {
+    /// With the reason.
+    UnknownFormat(String),
+    /// The log is JSON without levels, and a condition reads them.
+    NoLevels,
 }
 
 impl FormatSample {
+    pub fn new(is_level_needed: bool) -> FormatSample {
+        FormatSample { is_level_needed, ..FormatSample::default() }
+    }
+
     /// Whether a log needs a format. A container's lines have their times without one.
     pub fn applies_to(partition: &PartitionId) -> bool {
         partition.identity != Identity::Container && partition.origin.origin.container.is_none()
@@ -44,9 +66,12 @@ impl FormatSample {
         self.bytes += batch.text.buf().len() as u64;
         self.lines += batch.counts.read;
         self.joined += batch.counts.joined;
-        self.has_meaning |= batch.counts.with_level > 0
-            || !batch.calls.is_empty()
-            || batch.rows.iter().any(|row| row.timestamp != NO_TIME || row.engine_time != NO_TIME);
+        self.has_levels_or_calls |= batch.counts.with_level > 0 || !batch.calls.is_empty();
+        self.has_times |= batch.rows.iter().any(|row| row.timestamp != NO_TIME || row.engine_time != NO_TIME);
+        if !self.has_meaning() && self.judged < ENOUGH_RECORDS {
+            self.objects += count_objects(batch);
+            self.judged = self.records();
+        }
         if self.is_understood() {
             return;
         }
@@ -59,7 +84,8 @@ impl FormatSample {
 
     /// Whether no further record can make it an unknown format.
     pub fn is_understood(&self) -> bool {
-        self.has_meaning && !self.is_table && self.records() > 1
+        let suffices = self.has_meaning() || self.is_json() && !self.is_level_needed;
+        suffices && !self.is_table && self.records() > 1
     }
 
     /// Whether a growing log can be judged.
@@ -67,24 +93,43 @@ impl FormatSample {
         self.records() >= ENOUGH_RECORDS
     }
 
-    /// Why the format counts as unknown, if it does.
-    pub fn objection(&self) -> Option<String> {
-        if self.first_line.is_empty() {
-            None
-        } else if self.records() <= 1 && self.bytes > HUGE_RECORD {
-            Some(format!("it is one record of {}", bytes(self.bytes)))
+    /// Why the log deserves a warning, if it does.
+    pub fn objection(&self) -> Option<Objection> {
+        let reason = if self.first_line.is_empty() {
+            return None;
+        } else if self.records() <= 1 && self.bytes > HUGE_RECORD && !self.has_levels_or_calls {
+            format!("it is one record of {}", bytes(self.bytes))
         } else if self.is_table {
-            Some("it is a table without the columns `time` and `message`".to_owned())
-        } else if self.has_meaning || self.banner == BannerSigns::Greeting {
-            None
+            "it is a table without the columns `time` and `message`".to_owned()
+        } else if self.has_meaning() || self.banner == BannerSigns::Greeting {
+            return None;
+        } else if self.is_json() {
+            return self.is_level_needed.then_some(Objection::NoLevels);
         } else {
-            Some("it has no times and no levels".to_owned())
-        }
+            "it has no times and no levels".to_owned()
+        };
+        Some(Objection::UnknownFormat(reason))
+    }
+
+    fn has_meaning(&self) -> bool {
+        self.has_times || self.has_levels_or_calls
+    }
+
+    /// Whether at least half of the first records are JSON objects.
+    fn is_json(&self) -> bool {
+        self.objects > 0 && 2 * self.objects >= self.judged
     }
 
     fn records(&self) -> u64 {
         self.lines.saturating_sub(self.joined)
     }
+}
+
+/// The JSON objects of a batch. Only its rows show those of several lines, and only its text those that a prefilter has dropped.
+fn count_objects(batch: &Batch) -> u64 {
+    let rows = batch.rows.iter().filter(|row| row.flags.has(RowFlags::JSON));
+    let lines = batch.text.buf().split(|byte| *byte == b'\n').filter(|line| json::is_object(line));
+    rows.count().max(lines.count()) as u64
 }
 
 /// Whether the first line is three or more names of columns.

@@ -14,7 +14,7 @@ mod tally;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use super::format_sample::FormatSample;
+use super::format_sample::{FormatSample, Objection};
 use crate::base::event::{Batch, Cell, Column, Field, Row};
 use crate::base::telemetry::Progress;
 use crate::base::text::human::blank_controls;
@@ -97,7 +97,8 @@ impl InputWatch {
             *seen.has_own_records.entry(batch.partition.server_name().to_owned()).or_default() |=
                 batch.rows.iter().any(is_own);
         }
-        let entry = seen.logs.entry(batch.partition.name.clone()).or_insert_with(|| Some(Box::default()));
+        let new_sample = || Some(Box::new(FormatSample::new(self.steps.tests_level())));
+        let entry = seen.logs.entry(batch.partition.name.clone()).or_insert_with(new_sample);
         let Some(log) = entry else { return };
         log.add(batch);
         if log.is_understood() {
@@ -113,10 +114,8 @@ impl InputWatch {
     /// The reasons why a result may say less than it seems to.
     pub fn to_notes(&self, progress: &Progress) -> Vec<String> {
         const SHOWN: usize = 5;
-        let (logs, mut notes) = (self.unknown_logs(), Vec::new());
-        for (name, reason) in logs.iter().take(SHOWN) {
-            notes.push(format!("the format of {} was not understood: {reason}", blank_controls(name)));
-        }
+        let logs = self.unknown_logs();
+        let mut notes = Vec::from_iter(logs.iter().take(SHOWN).map(|(_, note)| note.clone()));
         if logs.len() > SHOWN {
             notes.push(format!("the same applies to {}", count((logs.len() - SHOWN) as u64, "other file")));
         }
@@ -186,11 +185,21 @@ impl InputWatch {
         seen.has_own_records.iter().filter(|(_, has_own)| !**has_own).map(|(name, _)| name.clone()).collect()
     }
 
-    /// The logs that were not understood, each with the reason.
+    /// The logs that were not understood, or lack the levels that a condition reads, each with a note that says so.
     pub fn unknown_logs(&self) -> Vec<(String, String)> {
         let describe = |(name, log): (&String, &Option<Box<FormatSample>>)| {
             let log = log.as_ref()?;
-            Some((name.clone(), format!("{}, and starts with: {}", log.objection()?, log.first_line)))
+            let (shown, start) = (blank_controls(name), &log.first_line);
+            let note = match log.objection()? {
+                Objection::UnknownFormat(reason) => {
+                    format!("the format of {shown} was not understood: {reason}, and starts with: {start}")
+                }
+                Objection::NoLevels => format!(
+                    "{shown} has no levels, so a condition on `level` cannot judge its records; --level-field names their \
+                     field. It starts with: {start}"
+                ),
+            };
+            Some((name.clone(), note))
         };
         self.lock().logs.iter().filter_map(describe).collect()
     }

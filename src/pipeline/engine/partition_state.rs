@@ -19,7 +19,7 @@ use crate::pipeline::stages::aggregator::PartitionWatermark;
 
 use super::EngineState;
 use super::aggregate_state::{AggregateDeltas, PartitionDelta};
-use super::format_sample::FormatSample;
+use super::format_sample::{FormatSample, Objection};
 use super::replay_filter::ReplayFilter;
 
 /// Maximum fallback positions kept while a stage buffers a record: over a minute of resume points.
@@ -295,7 +295,7 @@ impl PartitionState {
             ended: false,
             closed: false,
             commits_externally: batch.committed_offset.is_some(),
-            format: judges_format.then(Box::default),
+            format: judges_format.then(|| Box::new(FormatSample::new(shared.step_watch.tests_level()))),
             deltas: shared.branches.iter().map(|_| None).collect(),
             pending_delta,
         }
@@ -309,12 +309,18 @@ impl PartitionState {
             return;
         }
 
-        if let Some(objection) = sample.objection() {
-            tracing::warn!(
+        match sample.objection() {
+            Some(Objection::UnknownFormat(reason)) => tracing::warn!(
                 log = %self.partition.name,
-                "the format was not understood: {objection}; describe it with `parse: {{ pattern: … }}`, or name its fields with \
+                "the format was not understood: {reason}; describe it with `parse: {{ pattern: … }}`, or name its fields with \
                  `unwrap:` or `--time-field`"
-            );
+            ),
+            Some(Objection::NoLevels) => tracing::warn!(
+                log = %self.partition.name,
+                "the log has no levels, so a condition on `level` cannot judge its records; name their field with `unwrap:` or \
+                 `--level-field`"
+            ),
+            None => {}
         }
         self.format = None;
     }

@@ -58,6 +58,8 @@ pub struct StepWatch {
     files: Option<Arc<SourceFiles>>,
     /// A stage masks or removes values, so examples show only their form.
     hides_values: bool,
+    /// An expression reads the level, which `parse` may not find in a log.
+    tests_level: bool,
     /// The caller reports the warnings, and not the engine.
     is_collected: bool,
     records: Arc<AtomicU64>,
@@ -86,6 +88,11 @@ impl StepWatch {
     /// Whether no stage has a step that could lack its effect.
     pub fn is_empty(&self) -> bool {
         self.steps.is_empty()
+    }
+
+    /// Whether an expression reads the level.
+    pub fn tests_level(&self) -> bool {
+        self.tests_level
     }
 
     /// Lets the warnings name their places in these files.

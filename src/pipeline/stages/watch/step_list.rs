@@ -176,6 +176,7 @@ impl<'a> StepList<'a> {
     ) -> Steps {
         let mut steps = Steps::default();
         for Operation { kind, guard, range } in operations {
+            self.watch.tests_level |= matches!(kind, OperationKind::Read(Field::LEVEL));
             let probe = match kind {
                 OperationKind::Read(field) | OperationKind::Test(field) if self.is_declared(field) => None,
                 OperationKind::Read(field) if !is_optional(field) => Probe::of_read(field, Need::Required),
