@@ -276,16 +276,16 @@ fn a_gate_fails_for_a_record_that_it_sees_only_in_part() {
         format!("{}\n", json!({ "log": format!("{text}\n"), "stream": "stdout", "time": time(0) }))
     };
     let engine_log = |damage: &str| framed("INFO ready").repeat(5) + damage + &framed("ERROR boom");
-    let long = "x".repeat(1_200_000);
-    let long_line = format!("{} INFO {long} password=1\n", time(0));
+    let line_of = |length: usize| format!("{} INFO {} password=1\n", time(0), "x".repeat(length));
 
     for (log, condition, code) in [
         (engine_log(""), "level >= ERROR", 4),
-        (engine_log(r#"{"log":"INFO cu"#), "level >= ERROR", 1),
-        (engine_log(&"\0".repeat(700)), "level >= ERROR", 1),
-        (format!("{{\"msg\":\"{long}\",\"level\":\"error\"}}\n"), "level >= ERROR", 1),
-        (long_line.clone(), "message contains \"password=\"", 1),
-        (long_line, "level >= ERROR", 0),
+        (engine_log(""), "level >= FATAL", 0),
+        (engine_log(r#"{"log":"INFO cu"#), "level >= ERROR", 4),
+        (engine_log(r#"{"log":"INFO cu"#), "level >= FATAL", 1),
+        (engine_log(&"\0".repeat(700)), "level >= ERROR", 4),
+        (line_of(1_200_000), "message contains \"password=\"", 4),
+        (line_of(17 << 20), "message contains \"password=\"", 1),
     ] {
         run_on(dir.path(), &log, false, &["logs", "--quiet", "--fail-on", condition]).assert_code(code);
     }

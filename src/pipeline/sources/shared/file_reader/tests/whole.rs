@@ -110,8 +110,8 @@ fn huge_line_is_truncated_in_bounded_memory() {
     file.write_all(b"\nafter\n").unwrap();
     let seen = once("file", dir.path(), paths(&["a.log"]));
     let lengths: Vec<_> = seen.records.iter().map(|r| (r.text.len(), r.cut)).collect();
-    assert_eq!(lengths, [(6, false), (1 << 20, true), (5, false)]);
-    assert!(seen.largest <= (1 << 20) + 1, "{}", seen.largest);
+    assert_eq!(lengths, [(6, false), (16 << 20, true), (5, false)]);
+    assert!(seen.largest <= (16 << 20) + 1, "{}", seen.largest);
 }
 
 #[test]
