@@ -106,6 +106,8 @@ pub const FORMATS: &[Format] = &[
     format(r#"[%FT%T%.3fZ] "POST PATH HTTP/1.1" STATUS - 12 90 3 2 "-" "node" "id" "shop" "10.0.0.1:80""#, NONE, ""),
     format(r#"LEVEL     172.18.0.1:50000 - "POST PATH HTTP/1.1" STATUS OK"#, ["INFO:", "", ""], ""),
     format("POST PATH STATUS 3.1 ms - 90", NONE, ""),
+    format(r#"10.0.1.2:33317 [%d/%b/%Y:%T%.3f] in mcp/one 1/0/3/6/10 STATUS 90 - - ---- 1/1/1/1/0 0/0 "POST PATH HTTP/1.1""#, NONE, ""),
+    format(r#"%b %e %T HOST haproxy[7]: 10.0.1.2:33317 [%d/%b/%Y:%T.000] in mcp/one 1/0/3/6/10 STATUS 90 - - ---- 1/1/1/1/0 0/0 "POST PATH HTTP/1.1""#, NONE, "syslog.host"),
     format(r#"[GIN] %Y/%m/%d - %T | STATUS |    1.2ms |   10.0.0.1 | POST     "PATH""#, NONE, ""),
     // Docker's MCP gateway
     format("- HOST: %F %T,%3f - NAME - LEVEL - TEXT", LONG, "gateway.server"),
