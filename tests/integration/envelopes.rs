@@ -595,7 +595,7 @@ fn a_program_that_owns_its_log_has_records_up_to_the_next_header_or_crash() {
 
 #[test]
 fn derived_calls_are_no_records_of_the_log() {
-    let log = std::fs::read_to_string(format!("{SAMPLES}/mcp-go/http-hooks-log.stderr.log")).unwrap();
+    let log = std::fs::read_to_string(format!("{SAMPLES}/postgres-mcp/default.log")).unwrap();
     let export = run_on(&log, &["logs", "--format=json"]).text().to_owned();
     let lines = export.lines().filter(|line| !line.contains(r#""event.kind":"tool_call""#)).count();
     assert!(lines < export.lines().count());
