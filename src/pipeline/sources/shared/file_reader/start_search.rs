@@ -97,9 +97,10 @@ impl StartSearch<'_> {
         outline
     }
 
-    /// More text than any record has.
-    fn margin(&self) -> u64 {
-        self.format.safe_margin(self.limit)
+    /// The text that is read before a period's first record. It need not hold a record, because the records that it cuts are
+    /// before the period.
+    fn lead(&self) -> u64 {
+        4 * self.limit.first_window
     }
 
     /// Whether a read from `start` unwraps the lines, and orders day and month, as one from the log's start does.
@@ -165,7 +166,7 @@ impl StartSearch<'_> {
     pub fn by_time(&self, read_ends: bool) -> Option<Stretch> {
         let need = &self.limit.need;
         let size = self.log.size();
-        if !need.has_period() || size < 2 * self.margin() {
+        if !need.has_period() || size < 2 * self.lead() {
             return None;
         }
 
@@ -221,7 +222,7 @@ impl StartSearch<'_> {
         };
         // Before a clock was set back, lines after the period's end may have begun its calls.
         let start = if reads_calls && !needs_past { found.start.min(first_decoded) } else { found.start };
-        let end = found.end + self.margin();
+        let end = found.end + self.format.safe_margin(self.limit);
         Some(Stretch { start: self.start_before(start), end: (may_end && end < size).then_some(end) })
     }
 
@@ -231,9 +232,9 @@ impl StartSearch<'_> {
         Some(last.is_some_and(|outline| outline.records.iter().any(|record| record.is_dependent)))
     }
 
-    /// The start of a record with a time that is at least a margin before `offset`.
+    /// The start of a record with a time that is at least the lead before `offset`.
     fn start_before(&self, offset: u64) -> Option<u64> {
-        let latest = offset.checked_sub(self.margin())?;
+        let latest = offset.checked_sub(self.lead())?;
         let mut blocks =
             (0..START_BLOCKS).map_while(|count| latest.checked_sub(count * self.log.block_bytes()));
         let start = blocks.find_map(|block| self.timed_record(block))?;
