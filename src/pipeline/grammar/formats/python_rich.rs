@@ -12,8 +12,8 @@ use crate::base::lexer::short_text::find_outside;
 use crate::base::lexer::timestamp;
 use crate::pipeline::grammar::line_shape::{indent, starts_box, trim_end};
 
-/// Prefix of FastMCP's tool exception report, which it logs through a handler without a level column.
-pub const BARE_ERROR: &[u8] = b"Error calling tool '";
+/// The starts of FastMCP's reports of a tool's exception, which it logs through a handler without a level column.
+const BARE_ERRORS: [&[u8]; 2] = [b"Error calling tool '", b"Error validating tool '"];
 
 /// Minimum line width, in cells, at which a single trailing space counts as padding.
 const MIN_CONSOLE_WIDTH: usize = 60;
@@ -65,9 +65,13 @@ pub fn parse_header(line: &[u8]) -> Option<RichHeader> {
             Some(RichHeader { time, level: None, column: column as u16, text: column as u16 })
         }
         // If the time is blank too, only FastMCP's own message can be recognised, by its wording.
-        (None, None) if rest.starts_with(BARE_ERROR) && rest.ends_with(b" ") => bare_header(line),
+        (None, None) if starts_bare_error(rest) && rest.ends_with(b" ") => bare_header(line),
         _ => None,
     }
+}
+
+pub fn starts_bare_error(text: &[u8]) -> bool {
+    BARE_ERRORS.iter().any(|start| text.starts_with(start))
 }
 
 /// Returns the header of a record that has only text in the exception handler's column.

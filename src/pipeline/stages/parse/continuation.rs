@@ -384,7 +384,8 @@ impl ContinuationState {
     /// line.
     fn is_bare_error(&self, rest: &[u8]) -> bool {
         let text = trim_end(rest);
-        text.starts_with(python_rich::BARE_ERROR) && text.ends_with(b"'") && self.last + 6 <= self.width
+        let has_whole_name = text.ends_with(b"'") || memchr::memmem::find(text, b"':").is_some();
+        python_rich::starts_bare_error(text) && has_whole_name && self.last + 6 <= self.width
     }
 
     fn joins_closing_bracket(&mut self, line: &[u8]) -> bool {

@@ -770,14 +770,14 @@ fn bare_error_in_exception_column_is_a_separate_record() {
         drawn.clone(),
         pad("│ /srv/server.py:63 in charge_card                         │"),
         "INFO:     127.0.0.1:1 - \"POST /mcp HTTP/1.1\" 200 OK".to_owned(),
-        pad("Error calling tool 'other'"),
+        pad("Error validating tool 'other'"),
         "INFO next".to_owned(),
     ]
     .join("\n");
     let messages = messages(&text);
     assert_eq!(messages.len(), 5, "{messages:?}");
     assert!(messages[1].starts_with("Error calling tool 'charge_card'\n╭──"), "{messages:?}");
-    assert_eq!(messages[3], "Error calling tool 'other'");
+    assert_eq!(messages[3], "Error validating tool 'other'");
 }
 
 #[test]
