@@ -54,6 +54,12 @@ impl PrefilterHits {
         }
         self.offsets.get(self.next).is_some_and(|at| (*at as usize) < end)
     }
+
+    /// The same for a span of the source's buffer.
+    #[inline(always)]
+    pub fn any_in(&mut self, span: super::Span) -> bool {
+        self.any_within(span.start(), span.start() + span.len())
+    }
 }
 
 #[cfg(test)]

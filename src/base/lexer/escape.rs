@@ -12,6 +12,14 @@ use super::short_text::{
     string_stops,
 };
 
+/// Unescapes the contents of a JSON string.
+pub fn unescaped(text: &[u8]) -> Vec<u8> {
+    // The vector code writes whole blocks.
+    let mut plain = Vec::with_capacity(text.len() + 32);
+    unescape_into(text, &mut plain);
+    plain
+}
+
 /// Unescapes the contents of a JSON string and appends them to `out`.
 pub fn unescape_into(mut s: &[u8], out: &mut Vec<u8>) {
     if s.starts_with(b"{\\\"") {

@@ -82,6 +82,11 @@ impl NumericDate {
 }
 
 impl LineTime {
+    /// The time, if it has a whole date. One without a zone is taken for UTC.
+    pub fn to_nanos(self) -> Option<Nanos> {
+        if let LineTime::Known(time) | LineTime::Local(time) = self { Some(time) } else { None }
+    }
+
     /// Reads an unordered date in its most usual order, for a timestamp that has no log as context.
     pub fn in_usual_order(self) -> LineTime {
         let LineTime::Unordered(date, of_day) = self else { return self };

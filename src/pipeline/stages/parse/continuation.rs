@@ -228,13 +228,11 @@ impl ContinuationState {
             let Some(text) = self.strip_prefix(line, first_line) else { return false };
             line = text;
         }
-        let first = match line.first() {
-            None | Some(b' ' | b'\t' | b'\r') if is_blank(line) => {
-                self.blanks = self.blanks.saturating_add(1);
-                return true;
-            }
-            Some(&first) => first,
-            None => return false,
+        let Some(&first) =
+            line.first().filter(|first| !matches!(first, b' ' | b'\t' | b'\r') || !is_blank(line))
+        else {
+            self.blanks = self.blanks.saturating_add(1);
+            return true;
         };
         if self.kind == RecordClass::Blank {
             return self.follow_blank(line);
@@ -243,40 +241,24 @@ impl ContinuationState {
             self.armour = if line.trim_ascii_start().starts_with(b"-----") { 0 } else { self.armour - 1 };
             return true;
         }
+        let is_delimited =
+            matches!(self.kind, RecordClass::GlassFish | RecordClass::ErlangReport | RecordClass::Klog);
         let joins = match first {
             _ if self.depth > 0 => self.joins_json(line),
-            _ if matches!(
-                self.kind,
-                RecordClass::GlassFish | RecordClass::ErlangReport | RecordClass::Klog
-            ) =>
-            {
-                self.joins_delimited(line)
-            }
+            _ if is_delimited => self.joins_delimited(line),
             _ if !matches!(self.kind, RecordClass::Text | RecordClass::Json) && is_own_record(line) => false,
             _ if self.kind == RecordClass::UntilHeader => is_bare_text(line),
             b' ' | b'\t' => self.joins_indented(line, first_line),
             b'}' | b')' | b']' => self.joins_closing_bracket(line),
-            _ if self.trace_ended
-                && (is_exception(line)
-                    || is_java_exception(line)
-                    || starts_traceback(line)
-                    || line.starts_with(b"Error: ")) =>
-            {
-                false
-            }
+            _ if self.trace_ended && starts_error(line) => false,
             _ => self.joins_unindented(line, arrival, first_line),
         };
         if joins {
-            let rest = line[indent(line)..].trim_ascii_start();
-            self.trace_ended = match first {
-                b' ' | b'\t' | b'}' | b')' | b']' => {
-                    self.trace_ended
-                        || is_frame(rest)
-                            && !rest.starts_with(b"File ")
-                            && self.kind != RecordClass::Traceback
-                }
-                _ => false,
-            };
+            let rest = line.trim_ascii_start();
+            let ends_trace =
+                || is_frame(rest) && !rest.starts_with(b"File ") && self.kind != RecordClass::Traceback;
+            self.trace_ended =
+                matches!(first, b' ' | b'\t' | b'}' | b')' | b']') && (self.trace_ended || ends_trace());
             self.armour = pem_line_budget(line);
             self.blanks = 0;
             if self.kind == RecordClass::Json {
@@ -294,13 +276,16 @@ impl ContinuationState {
     fn joins_indented(&mut self, line: &[u8], first_line: &mut dyn FnMut() -> FirstLine) -> bool {
         let n = indent(line);
         let rest = &line[n..];
-        let is_rich = matches!(self.kind, RecordClass::Rich | RecordClass::RichBare);
-        if !is_rich
-            && (n >= 8 && python_rich::parse_header(line).is_some() || self.is_independent(rest, first_line))
-        {
-            return false;
+        if matches!(self.kind, RecordClass::Rich | RecordClass::RichBare) {
+            let column = usize::from(self.column);
+            let is_text = || python_rich::parse_header(line).is_none_or(|head| head.level.is_none());
+            let is_bare = self.kind == RecordClass::RichBare;
+            return n > column || n == column && is_bare && is_text() && !self.is_bare_error(rest);
         }
-        if !is_rich && self.kind != RecordClass::Json && self.is_indented_header(line, n, rest) {
+        if n >= 8 && python_rich::parse_header(line).is_some()
+            || self.is_independent(rest, first_line)
+            || self.kind != RecordClass::Json && is_indented_header(line, n, rest)
+        {
             return false;
         }
         // Without a chaining line, an exception group after a finished traceback is a separate crash.
@@ -313,20 +298,6 @@ impl ContinuationState {
             return false;
         }
         match self.kind {
-            RecordClass::Rich | RecordClass::RichBare => {
-                let column = usize::from(self.column);
-                if n == column {
-                    return match self.kind {
-                        RecordClass::Rich => false,
-                        _ => {
-                            let continues =
-                                python_rich::parse_header(line).is_none_or(|head| head.level.is_none());
-                            continues && !self.is_bare_error(rest)
-                        }
-                    };
-                }
-                return n > column;
-            }
             RecordClass::Traceback
             | RecordClass::GoPanic
             | RecordClass::RustPanic
@@ -370,16 +341,6 @@ impl ContinuationState {
         true
     }
 
-    /// Short Rust log headers are indented by one or two spaces.
-    fn is_indented_header(&self, line: &[u8], n: usize, rest: &[u8]) -> bool {
-        let is_candidate = match rest {
-            [b'0'..=b'9', b'0'..=b'9', ..] => n <= 4,
-            [b'T' | b'D' | b'I' | b'W' | b'E' | b'F', b'A'..=b'Z', ..] => n <= 2,
-            _ => false,
-        };
-        is_candidate && (formats::has_header(line) || formats::has_header(rest))
-    }
-
     /// FastMCP's bare ToolError report. It starts a new record if its first word would have fitted on the previous
     /// line.
     fn is_bare_error(&self, rest: &[u8]) -> bool {
@@ -413,30 +374,27 @@ impl ContinuationState {
         let first = line[0];
         let immediate = arrival.is_immediate;
         match self.kind {
-            RecordClass::Text => return self.joins_text(TextLine { text: line, arrival, first_line }),
-            RecordClass::Traceback => return self.joins_traceback(line, immediate, first_line),
-            RecordClass::Rich | RecordClass::RichBare => return false,
-            RecordClass::Drawn => return starts_box(line),
-            RecordClass::Banner => return is_ascii_art(line) && !formats::has_header(line),
+            RecordClass::Text => self.joins_text(TextLine { text: line, arrival, first_line }),
+            RecordClass::Traceback => self.joins_traceback(line, immediate, first_line),
+            RecordClass::Drawn => starts_box(line),
+            RecordClass::Banner => is_ascii_art(line) && !formats::has_header(line),
             RecordClass::Json if first == b'"' && self.phase == Phase::Start => {
                 self.depth = 1;
-                return self.joins_json(line);
+                self.joins_json(line)
             }
-            RecordClass::Json => {
-                // An unindented document continues with members and elements.
-                return matches!(first, b'"' | b'{' | b'[');
-            }
+            // An unindented document continues with members and elements.
+            RecordClass::Json => matches!(first, b'"' | b'{' | b'['),
             RecordClass::Jul => {
                 let Some((level, message)) = parse_jul_second_line(line) else { return false };
                 self.kind = RecordClass::Text;
                 self.about = Some(FirstLine::new(true, Some(level), message));
-                return true;
+                true
             }
             RecordClass::Warning => {
                 if is_exception(line) && self.phase == Phase::SecondLine {
                     return true;
                 }
-                return self.phase == Phase::Start && immediate && self.joins_weakly(line, true);
+                self.phase == Phase::Start && immediate && self.joins_weakly(line, true)
             }
             RecordClass::GoPanic => {
                 if is_goroutine(line) {
@@ -450,7 +408,7 @@ impl ContinuationState {
                 {
                     return true;
                 }
-                return !self.frames && immediate && self.joins_weakly(line, true);
+                !self.frames && immediate && self.joins_weakly(line, true)
             }
             RecordClass::RustPanic => {
                 if line.starts_with(b"note: ") || line.starts_with(b"stack backtrace:") {
@@ -458,7 +416,7 @@ impl ContinuationState {
                     return true;
                 }
                 // The panic message is on the next line.
-                return immediate && self.blanks == 0 && self.weak == 0 && self.joins_weakly(line, true);
+                immediate && self.blanks == 0 && self.weak == 0 && self.joins_weakly(line, true)
             }
             RecordClass::Node => {
                 if self.phase == Phase::Start {
@@ -479,11 +437,7 @@ impl ContinuationState {
                 }
                 // Node prints no caret below minified code. Without one, a JSON line is a record, not a thrown value.
                 let is_json = self.phase != Phase::AfterCaret && line.starts_with(b"{\"");
-                return immediate
-                    && !self.told
-                    && !is_json
-                    && !is_tool_line(line)
-                    && !formats::has_header(line);
+                immediate && !self.told && !is_json && !is_tool_line(line) && !formats::has_header(line)
             }
             RecordClass::Crash => {
                 if is_strong_continuation(line) || is_exception(line) {
@@ -495,16 +449,10 @@ impl ContinuationState {
                     }
                     return true;
                 }
-                return immediate && self.joins_weakly(line, true);
+                immediate && self.joins_weakly(line, true)
             }
-            RecordClass::Complete
-            | RecordClass::Blank
-            | RecordClass::GlassFish
-            | RecordClass::ErlangReport
-            | RecordClass::Klog
-            | RecordClass::UntilHeader => {}
+            _ => false,
         }
-        false
     }
 
     fn joins_traceback(
@@ -574,6 +522,20 @@ impl ContinuationState {
     }
 }
 
+/// Short Rust log headers are indented by one or two spaces.
+fn is_indented_header(line: &[u8], n: usize, rest: &[u8]) -> bool {
+    let is_candidate = match rest {
+        [b'0'..=b'9', b'0'..=b'9', ..] => n <= 4,
+        [b'T' | b'D' | b'I' | b'W' | b'E' | b'F', b'A'..=b'Z', ..] => n <= 2,
+        _ => false,
+    };
+    is_candidate && (formats::has_header(line) || formats::has_header(rest))
+}
+
+fn starts_error(line: &[u8]) -> bool {
+    is_exception(line) || is_java_exception(line) || starts_traceback(line) || line.starts_with(b"Error: ")
+}
+
 /// Whether a line has no header and no time, and starts no report of its own.
 fn is_bare_text(line: &[u8]) -> bool {
     ContinuationState::begin(line).kind == RecordClass::Text
@@ -627,6 +589,17 @@ impl ContinuationState {
         ContinuationState { kind, ..ContinuationState::default() }
     }
 
+    /// The state of a record that no line can continue.
+    pub fn complete() -> ContinuationState {
+        ContinuationState::new(RecordClass::Complete)
+    }
+
+    /// Notes that the first line is part of a stack trace.
+    fn with_frames(&mut self, kind: RecordClass) -> RecordClass {
+        self.frames = true;
+        kind
+    }
+
     fn classify(&mut self, line: &[u8]) -> RecordClass {
         let Some(&first) = line.first() else { return RecordClass::Blank };
         match first {
@@ -661,8 +634,7 @@ impl ContinuationState {
                     return self.start_rich(&head, line);
                 }
                 if starts_traceback(rest) || is_frame(rest) && rest.starts_with(b"File ") {
-                    self.frames = true;
-                    return RecordClass::Traceback;
+                    return self.with_frames(RecordClass::Traceback);
                 }
                 if starts_box(rest) {
                     return RecordClass::Drawn;
@@ -672,10 +644,7 @@ impl ContinuationState {
                 }
             }
             b'2' if is_gc_report(line) => return RecordClass::UntilHeader,
-            b'T' if starts_traceback(line) => {
-                self.frames = true;
-                return RecordClass::Traceback;
-            }
+            b'T' | 0xE2 if starts_traceback(line) => return self.with_frames(RecordClass::Traceback),
             b'T' if line.starts_with(b"Task exception was never retrieved") => return RecordClass::Crash,
             b't' if is_documented_tool_line(line) => {
                 self.opener = ends_with_open_bracket(line);
@@ -686,10 +655,7 @@ impl ContinuationState {
             b'S' if line.starts_with(b"SIG") && literals::find(line, b": ").is_some_and(|at| at < 12) => {
                 return RecordClass::GoPanic;
             }
-            b'g' if is_goroutine(line) => {
-                self.frames = true;
-                return RecordClass::GoPanic;
-            }
+            b'g' if is_goroutine(line) => return self.with_frames(RecordClass::GoPanic),
             b't' if line.starts_with(b"thread '") && literals::find(line, b" panicked at ").is_some() => {
                 return RecordClass::RustPanic;
             }
@@ -699,10 +665,6 @@ impl ContinuationState {
             b'f' if line.starts_with(b"file:") && is_script_line(trim_end(line)) => return RecordClass::Node,
             b'E' | b'U' | b'F' | b'u' | b't' | b'm' | b'f' | b'#' | b'P' if is_crash_line(line) => {
                 return RecordClass::Crash;
-            }
-            0xE2 if starts_traceback(line) => {
-                self.frames = true;
-                return RecordClass::Traceback;
             }
             0xE2 if starts_box(line) => return RecordClass::Drawn,
             _ => {}

@@ -5,7 +5,7 @@
 
 use super::state::{OpenRecordState, ParseState};
 use crate::base::event::{Batch, EventKey, Identity, MINUTE, NO_TIME, Nanos, SECOND};
-use crate::pipeline::grammar::formats::{LineTime, parse_time, parse_time_prefix};
+use crate::pipeline::grammar::formats::{parse_time, parse_time_prefix};
 use crate::pipeline::sources::shared::envelope::text_fields::flat_values;
 
 /// The time after which no further line of a record is expected, by the log's own times or by the clock.
@@ -62,11 +62,6 @@ pub(super) fn has_ended(record: &OpenRecordState, batch: &Batch, times: &BatchTi
 fn own_time(record: &OpenRecordState) -> Option<Nanos> {
     let line = record.pieces.first()?;
     let of_field = || flat_values(line).iter().find_map(|(_, value)| parse_time(&value.text));
-    match parse_time_prefix(line.strip_prefix(b"[").unwrap_or(line))
-        .map(|(time, _)| time)
-        .or_else(of_field)?
-    {
-        LineTime::Known(time) | LineTime::Local(time) => Some(time),
-        _ => None,
-    }
+    let at_start = parse_time_prefix(line.strip_prefix(b"[").unwrap_or(line));
+    at_start.map(|(time, _)| time).or_else(of_field)?.to_nanos()
 }

@@ -156,13 +156,12 @@ struct Member<'a> {
 impl<'a> Member<'a> {
     /// The value without the quotes and escapes of a string.
     fn text(self) -> Cow<'a, [u8]> {
-        if self.kind != JsonType::String {
-            return self.value.into();
+        let is_string = self.kind == JsonType::String;
+        if is_string {
+            escape::unescaped(&self.value[1..self.value.len() - 1]).into()
+        } else {
+            self.value.into()
         }
-
-        let mut text = Vec::with_capacity(self.value.len());
-        escape::unescape_into(&self.value[1..self.value.len() - 1], &mut text);
-        text.into()
     }
 }
 

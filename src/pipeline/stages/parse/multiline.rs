@@ -13,7 +13,6 @@ mod join_decision;
 mod message_lines;
 mod next_line;
 mod open_record;
-mod origin_search;
 mod plain_view;
 mod row_lines;
 
@@ -48,8 +47,7 @@ use deadline_queue::DeadlineQueue;
 use exported_lines::is_export_line;
 use join_decision::{JoinDecision, JoinFacts, MarkedRow};
 use next_line::{JOIN_TIMEOUT, NextLine, SAME_WRITE_WINDOW, join_deadline};
-use open_record::{LineHint, OpenRecord};
-use origin_search::OriginSearch;
+use open_record::{LineHint, OpenRecord, first_line};
 use plain_view::{multiline_view, plain_view};
 
 /// Maximum number of physical lines in a record.
@@ -70,7 +68,6 @@ pub struct MultilineScratch {
     slots: Vec<[u32; 3]>,
     slot_index: SlotIndex,
     deadlines: DeadlineQueue,
-    origin_search: OriginSearch,
     view: Vec<u8>,
     joined: Vec<u8>,
     /// Maps old row indexes to new ones, if sparse columns need remapping.
@@ -113,10 +110,7 @@ fn contains_ansi(batch: &Batch) -> bool {
 
 /// Whether a line's mark would vanish in the open record.
 fn would_hide(mark: Level, open: &OpenRecord, line: &NextLine<'_>) -> bool {
-    let (stored, is_escaped) = match &open.buffered {
-        Some(held) => (&held.pieces[0][..held.first_len as usize], held.escaped),
-        None => (line.text.stored(open.row.raw), open.row.raw.is_escaped()),
-    };
+    let (stored, is_escaped) = first_line(open.buffered.as_ref(), &open.row, line.text);
     let header = formats::own_level(&plain_view(stored, is_escaped, true, &mut Vec::new()));
     MarkedRow {
         mark,
@@ -147,11 +141,8 @@ impl<'a> MultilineBatch<'a> {
         if prefiltered && !batch.hits.is_searched() {
             parse.search(batch);
         }
-        while scratch.open.len() < state.slots.len() {
-            scratch.open.push(OpenRecord::default());
-        }
+        scratch.open.resize_with(scratch.open.len().max(state.slots.len()), OpenRecord::default);
         scratch.slot_index.rebuild(&state.slots);
-        scratch.origin_search = OriginSearch::default();
         scratch.deadlines.clear();
         let mut deadline = Nanos::MAX;
         for (at, (slot, open)) in state.slots.iter_mut().zip(&mut scratch.open).enumerate() {
@@ -257,10 +248,13 @@ impl<'a> MultilineBatch<'a> {
             }
         }
         due.sort_unstable();
+        self.close_all(due.into_iter().map(|(_, slot)| slot));
+    }
+
+    /// Closes these slots' records, and buffers the others again.
+    fn close_all(&mut self, slots: impl IntoIterator<Item = usize>) {
         self.prefiltered = false;
-        for (_, slot) in due {
-            self.close(slot);
-        }
+        slots.into_iter().for_each(|slot| self.close(slot));
         self.buffer_open_records();
     }
 
@@ -273,12 +267,7 @@ impl<'a> MultilineBatch<'a> {
         };
         let ended =
             Vec::from_iter((0..self.state.slots.len()).filter(|slot| has_ended(&self.scratch.open[*slot])));
-
-        self.prefiltered = false;
-        for slot in ended {
-            self.close(slot);
-        }
-        self.buffer_open_records();
+        self.close_all(ended);
     }
 
     fn slot(&mut self, row: &Row) -> usize {
@@ -349,7 +338,7 @@ impl<'a> MultilineBatch<'a> {
             multiline_view(stored, row.raw.is_escaped(), self.has_ansi, &mut scratch)
         };
 
-        let line = NextLine { row, view: &view, text: &self.batch.text, has_ansi: self.has_ansi };
+        let line = NextLine { row, view: &view, text: &self.batch.text };
         let stream = &self.state.slots[slot];
         let text_continues =
             line.continues(self.parse, stream, &mut self.scratch.open[slot], &mut self.scratch.first_line);
@@ -386,20 +375,17 @@ impl<'a> MultilineBatch<'a> {
                 }
                 self.append_line(slot, row);
             }
-            JoinDecision::Beside => self.parse_single(
-                slot,
-                at,
-                *row,
-                &ContinuationState::new(RecordClass::Complete),
-                Levels::default(),
-            ),
+            JoinDecision::Beside => {
+                self.parse_single(slot, at, *row, &ContinuationState::complete(), Levels::default())
+            }
             JoinDecision::Start | JoinDecision::Cut => {
                 let state = self.first_state(&line, link);
                 if line.is_untimed() {
                     self.state.slots[slot].last_untimed = Some(row.key.seq);
                 }
                 if decision == JoinDecision::Cut {
-                    self.mark_cut(slot);
+                    self.scratch.open[slot].mark_cut();
+                    self.batch.counts.split += 1;
                 } else if link == RowLink::Unknown && self.may_continue_message(slot, &line) {
                     self.leave_undecided(slot);
                 }
@@ -472,22 +458,18 @@ impl<'a> MultilineBatch<'a> {
     /// The state of a record that starts with a line.
     #[inline(always)]
     fn first_state(&self, line: &NextLine<'_>, link: RowLink) -> ContinuationState {
-        let complete = || ContinuationState::new(RecordClass::Complete);
-        match (&self.parse.line_pattern, &self.parse.multiline) {
-            (None, Multiline::Off) => complete(),
-            (Some(_), _) if is_call_line(line.view) => complete(),
-            (Some(_), _) => ContinuationState::new(RecordClass::Text),
-            _ if line.row.is_fragment() && line.view.starts_with(b"{") => complete(),
-            // A cut line of an export does not open a document of several lines.
-            _ if self.reads_exports
-                && !line.stored().ends_with(b"}")
-                && is_export_line(line.row, line.stored()) =>
-            {
-                complete()
-            }
-            _ if matches!(link, RowLink::OwnFields | RowLink::SameFields) => complete(),
-            _ => ContinuationState::begin(line.view),
+        if self.parse.line_pattern.is_some() {
+            let kind = if is_call_line(line.view) { RecordClass::Complete } else { RecordClass::Text };
+            return ContinuationState::new(kind);
         }
+        // A cut line does not open a document of several lines.
+        let is_complete = matches!(self.parse.multiline, Multiline::Off)
+            || line.row.is_fragment() && line.view.starts_with(b"{")
+            || self.reads_exports
+                && !line.stored().ends_with(b"}")
+                && is_export_line(line.row, line.stored())
+            || matches!(link, RowLink::OwnFields | RowLink::SameFields);
+        if is_complete { ContinuationState::complete() } else { ContinuationState::begin(line.view) }
     }
 
     /// Closes the open record, and opens one with this line.
@@ -497,10 +479,9 @@ impl<'a> MultilineBatch<'a> {
             self.close(slot);
         }
 
-        let start = row.raw.start();
         let hit = self.prefiltered
             && !row.flags.has(RowFlags::PREFILTER_MISS)
-            && (row.raw.is_side() || self.batch.hits.any_within(start, start + row.raw.len()));
+            && (row.raw.is_side() || self.batch.hits.any_in(row.raw));
         self.scratch.open[slot].begin(at, row, state, hit);
         if state.is_complete() {
             self.close(slot);
@@ -535,24 +516,12 @@ impl<'a> MultilineBatch<'a> {
             open.last_time = row.engine_time;
         }
         if row.flags.has(RowFlags::TRUNCATED) {
-            open.row.flags.set(RowFlags::TRUNCATED);
-            if let Some(held) = &mut open.buffered {
-                held.cut = true;
-            }
+            open.mark_cut();
         }
 
         self.update_deadline(slot, row.engine_time);
         // If the line had several fragments, they were joined earlier.
         self.batch.counts.joined += 1;
-    }
-
-    fn mark_cut(&mut self, slot: usize) {
-        let open = &mut self.scratch.open[slot];
-        open.row.flags.set(RowFlags::TRUNCATED);
-        if let Some(held) = &mut open.buffered {
-            held.cut = true;
-        }
-        self.batch.counts.split += 1;
     }
 
     /// Closes the records in other slots that have timed out by engine time `time`.
@@ -636,10 +605,7 @@ impl<'a> MultilineBatch<'a> {
         // Every line must be parsed until a timestamp is known, or if timestamps are incomplete.
         let can_skip = zone_state.warm && !zone_state.partial;
         let may_show_scale = || {
-            let first = open
-                .buffered
-                .as_ref()
-                .map_or_else(|| self.batch.text.stored(open.row.raw), |held| &held.pieces[0]);
+            let (first, _) = first_line(open.buffered.as_ref(), &open.row, &self.batch.text);
             first.starts_with(b"{") && stream.scale.may_depend_on(first)
         };
         if has_no_hit && is_line && can_skip && self.parse.dropped_levels.is_empty() && !may_show_scale() {
@@ -665,12 +631,8 @@ impl<'a> MultilineBatch<'a> {
             Some(buffered) => self.rebuild(slot, buffered),
             None => self.join_lines(slot),
         };
-        let single = alone && first == row.raw.len();
-        let extra = if single && !(matches!(self.parse.format, ParseFormat::Auto) && state.needs_unwrapping())
-        {
-            let cx = self.context(slot, true, dropped_levels);
-            let zone_state = &mut self.state.slots[slot].zone_state;
-            self.scratch.parser.read_line(self.batch, &mut row, zone_state, cx)
+        let extra = if alone && first == row.raw.len() {
+            self.read_single(slot, &mut row, &state, self.context(slot, true, dropped_levels))
         } else {
             self.parse_joined(slot, &mut row, first, &state, dropped_levels)
         };
@@ -712,14 +674,8 @@ impl<'a> MultilineBatch<'a> {
         state: &ContinuationState,
         dropped_levels: Levels,
     ) {
-        let cx = self.context(slot, self.has_ansi, dropped_levels);
-        let zone_state = &mut self.state.slots[slot].zone_state;
-        let extra = match cx.format {
-            ParseFormat::Auto if state.needs_unwrapping() => {
-                self.parse_joined(slot, &mut row, 0, state, dropped_levels)
-            }
-            _ => self.scratch.parser.read_line(self.batch, &mut row, zone_state, cx),
-        };
+        let extra =
+            self.read_single(slot, &mut row, state, self.context(slot, self.has_ansi, dropped_levels));
         if state.is_complete()
             && !row.flags.has(RowFlags::JSON)
             && (!row.flags.has(RowFlags::PARSED) && self.split_objects(slot, from, row)
@@ -729,6 +685,20 @@ impl<'a> MultilineBatch<'a> {
         }
         finish_record(self.batch, &mut row, state);
         self.emit(slot, from, row, extra, dropped_levels);
+    }
+
+    #[inline(always)]
+    fn read_single(
+        &mut self,
+        slot: usize,
+        row: &mut Row,
+        state: &ContinuationState,
+        cx: RecordContext<'a>,
+    ) -> ExtraFields {
+        if matches!(cx.format, ParseFormat::Auto) && state.needs_unwrapping() {
+            return self.parse_joined(slot, row, 0, state, cx.dropped_levels);
+        }
+        self.scratch.parser.read_line(self.batch, row, &mut self.state.slots[slot].zone_state, cx)
     }
 
     fn parse_joined(
@@ -861,51 +831,32 @@ impl MultilineBatch<'_> {
             return (row, first.len());
         }
         self.scratch.joined.clear();
-        let mut length = 0;
-        for (at, line) in open.lines.iter().enumerate() {
-            if at > 0 {
-                self.scratch.joined.push(b'\n');
-            }
-            push_plain(&self.batch.text, *line, &mut self.scratch.joined);
-            if at == 0 {
-                length = self.scratch.joined.len();
-            }
-        }
+        push_plain(&self.batch.text, first, &mut self.scratch.joined);
+        let length = self.scratch.joined.len();
+        push_further_lines(&self.batch.text, &open.lines[1..], &mut self.scratch.joined);
         row.raw = self.batch.text.push(&self.scratch.joined);
         (row, length)
     }
 
     /// Builds a row for a record that began in an earlier batch.
-    fn rebuild(&mut self, slot: usize, buffered: OpenRecordState) -> (Row, usize) {
+    fn rebuild(&mut self, slot: usize, mut buffered: OpenRecordState) -> (Row, usize) {
         let open = &self.scratch.open[slot];
+        if !open.lines.is_empty() {
+            buffered.make_plain();
+        }
         let joined = &mut self.scratch.joined;
         joined.clear();
-        let mut first = buffered.first_len as usize;
-        let mut escaped = buffered.escaped;
-        if escaped && !open.lines.is_empty() {
-            let mut stored = Vec::with_capacity(buffered.len());
-            buffered.pieces.iter().for_each(|p| stored.extend_from_slice(p));
-            escape::unescape_into(&stored, joined);
-            (first, escaped) = (joined.len(), false);
-        } else {
-            buffered.pieces.iter().for_each(|p| joined.extend_from_slice(p));
-        }
-        for line in &open.lines {
-            joined.push(b'\n');
-            push_plain(&self.batch.text, *line, joined);
-        }
+        buffered.pieces.iter().for_each(|piece| joined.extend_from_slice(piece));
+        push_further_lines(&self.batch.text, &open.lines, joined);
+
         let raw = self.batch.text.push(joined);
-        let raw = match escaped && buffered.unseen {
-            true => self.batch.text.mark_escaped(raw),
-            false => raw.escaped(escaped),
-        };
-        let seed = match self.batch.seeds.iter().position(|s| *s == buffered.seed) {
-            Some(at) => at,
-            None => {
-                self.batch.seeds.push(buffered.seed);
-                self.batch.seeds.len() - 1
-            }
-        };
+        let is_unsearched = buffered.escaped && buffered.unseen;
+        let raw =
+            if is_unsearched { self.batch.text.mark_escaped(raw) } else { raw.escaped(buffered.escaped) };
+        let seed = self.batch.seeds.iter().position(|seed| *seed == buffered.seed).unwrap_or_else(|| {
+            self.batch.seeds.push(buffered.seed);
+            self.batch.seeds.len() - 1
+        });
         let mut row = Row {
             raw,
             message: raw,
@@ -926,20 +877,14 @@ impl MultilineBatch<'_> {
         if buffered.partial {
             row.flags.set(RowFlags::PARTIAL);
         }
-        (row, first)
+        (row, buffered.first_len as usize)
     }
 
+    /// Adds a buffered record's origin to the batch, which may have an equal one.
     fn origin_index(&mut self, origin: Option<&Arc<SharedOrigin>>) -> u16 {
         let Some(origin) = origin else { return 0 };
-        let origins = &mut self.batch.origins;
-        let at = match self.scratch.origin_search.find(origins, origin) {
-            Some(at) => at,
-            None => {
-                origins.push(origin.clone());
-                origins.len() - 1
-            }
-        };
-        u16::try_from(at).unwrap_or(0)
+        self.batch.origins.push(origin.clone());
+        u16::try_from(self.batch.origins.len() - 1).unwrap_or(0)
     }
 
     /// Moves the records that are still open into the stage state.
@@ -998,10 +943,7 @@ impl MultilineBatch<'_> {
             // Unescape the first line before appending to it.
             buffered.make_plain();
             let mut more = Vec::with_capacity(open.lines.iter().map(|l| l.len() + 1).sum());
-            for line in &open.lines {
-                more.push(b'\n');
-                push_plain(text, *line, &mut more);
-            }
+            push_further_lines(text, &open.lines, &mut more);
             buffered.push(more);
             buffered.lines += open.lines.len() as u32;
             buffered.seen_at = self.now;
@@ -1021,12 +963,8 @@ impl MultilineBatch<'_> {
     /// Evicts the least recently used open records and slots until their total size and count are within the limits.
     fn evict(&mut self) {
         let size_of_record = |slot: &StreamState| {
-            slot.buffered
-                .as_deref()
-                .into_iter()
-                .chain(&slot.undecided)
-                .map(OpenRecordState::memory)
-                .sum::<usize>()
+            let records = slot.buffered.as_deref().into_iter().chain(&slot.undecided);
+            records.map(OpenRecordState::memory).sum::<usize>()
         };
         let mut bytes: usize = self.state.slots.iter().map(size_of_record).sum();
         let max_bytes = self.parse.max_record.max(MAX_BUFFERED_BYTES);
@@ -1035,10 +973,7 @@ impl MultilineBatch<'_> {
             return;
         }
 
-        let mut by_age = BTreeSet::new();
-        for (at, slot) in self.state.slots.iter().enumerate() {
-            by_age.insert((slot.last_used, at));
-        }
+        let mut by_age = BTreeSet::from_iter(self.state.slots.iter().map(|slot| slot.last_used).zip(0..));
         for &(_, slot) in &by_age {
             if bytes > max_bytes && self.state.slots[slot].buffered.is_some() {
                 bytes -= size_of_record(&self.state.slots[slot]);
@@ -1108,14 +1043,8 @@ impl MultilineBatch<'_> {
             let copies = self.scratch.split_rows.iter().filter_map(|&(from, to)| {
                 Some((to, cells[cells.binary_search_by_key(&from, |(row, _)| *row).ok()?].1))
             });
-            let mut cells: Vec<_> = cells
-                .iter()
-                .filter_map(|&(row, cell)| match row_map.get(row as usize) {
-                    Some(&u32::MAX) | None => None,
-                    Some(&to) => Some((to, cell)),
-                })
-                .chain(copies)
-                .collect();
+            let moved = cells.iter().filter_map(|&(row, cell)| Some((*row_map.get(row as usize)?, cell)));
+            let mut cells = Vec::from_iter(moved.filter(|(to, _)| *to != u32::MAX).chain(copies));
             cells.sort_unstable_by_key(|(row, _)| *row);
             self.batch.set_column(field, Column::Sparse(cells));
         }
@@ -1124,10 +1053,14 @@ impl MultilineBatch<'_> {
 
 fn push_plain(text: &Text, span: Span, out: &mut Vec<u8>) {
     let stored = text.stored(span);
-    if span.is_escaped() {
-        escape::unescape_into(stored, out);
-    } else {
-        out.extend_from_slice(stored);
+    if span.is_escaped() { escape::unescape_into(stored, out) } else { out.extend_from_slice(stored) }
+}
+
+/// Appends each line after a line feed.
+fn push_further_lines(text: &Text, lines: &[Span], out: &mut Vec<u8>) {
+    for line in lines {
+        out.push(b'\n');
+        push_plain(text, *line, out);
     }
 }
 
@@ -1178,8 +1111,7 @@ impl MultilineBatch<'_> {
         let open = &self.scratch.open[slot];
         let is_over = !open.live
             || open.state.as_ref().is_some_and(|state| state.ends_before(line_start == LineStart::Call));
-        let (from, to) = (row.raw.start(), row.raw.start() + row.raw.len());
-        let hit = !is_unseen && self.batch.hits.any_within(from, to);
+        let hit = !is_unseen && self.batch.hits.any_in(row.raw);
         if !is_over || !(hit || can_skip()) || !known.undecided.is_empty() {
             return false;
         }
@@ -1193,15 +1125,10 @@ impl MultilineBatch<'_> {
         }
         if line_start == LineStart::Document {
             // A JSON document has no continuation lines.
-            match hit {
-                true => self.parse_single(
-                    slot,
-                    at,
-                    *row,
-                    &ContinuationState::new(RecordClass::Complete),
-                    Levels::default(),
-                ),
-                false => self.skip_row(row),
+            if hit {
+                self.parse_single(slot, at, *row, &ContinuationState::complete(), Levels::default());
+            } else {
+                self.skip_row(row);
             }
             return true;
         }
@@ -1237,11 +1164,8 @@ impl MultilineBatch<'_> {
             LineHint::Call => {
                 open.live = false;
                 self.batch.counts.unparsed += 1;
-                self.batch.rows.push(open.row);
-                if let Some(row) = self.batch.rows.last_mut() {
-                    // Without a header, the whole line is the message.
-                    row.message = row.raw;
-                }
+                // Without a header, the whole line is the message.
+                self.batch.rows.push(Row { message: open.row.raw, ..open.row });
             }
         }
     }
@@ -1323,41 +1247,20 @@ impl MultilineBatch<'_> {
     fn read_record(&mut self, slot: usize, row: &mut Row) -> ExtraFields {
         let stored = self.batch.text.stored(row.raw);
         // Joined lines are plain text.
-        let first = match row.raw.is_escaped() {
-            true => stored.len(),
-            false => memchr(b'\n', stored).unwrap_or(stored.len()),
-        };
-        let mut scratch = std::mem::take(&mut self.scratch.view);
-        let state = ContinuationState::begin(&multiline_view(
-            &stored[..first],
-            row.raw.is_escaped(),
-            self.has_ansi,
-            &mut scratch,
-        ));
-        self.scratch.view = scratch;
-        let is_wrapped = matches!(self.parse.format, ParseFormat::Auto) && state.needs_unwrapping();
-        if is_wrapped || first < row.raw.len() {
+        let first = memchr(b'\n', stored).filter(|_| !row.raw.is_escaped()).unwrap_or(stored.len());
+        let view =
+            multiline_view(&stored[..first], row.raw.is_escaped(), self.has_ansi, &mut self.scratch.view);
+        let state = ContinuationState::begin(&view);
+        if first < row.raw.len() {
             return self.parse_joined(slot, row, first, &state, Levels::default());
         }
-        let cx = self.context(slot, self.has_ansi, Levels::default());
-        let zone_state = &mut self.state.slots[slot].zone_state;
-        self.scratch.parser.read_line(self.batch, row, zone_state, cx)
+        self.read_single(slot, row, &state, self.context(slot, self.has_ansi, Levels::default()))
     }
 
     /// Whether a record's message is its whole text.
     fn message_is_whole_text(&mut self, row: &Row) -> bool {
-        let text = &self.batch.text;
-        let (mut raw, mut message) = (std::mem::take(&mut self.scratch.joined), Vec::new());
-        raw.clear();
-        push_plain(text, row.raw, &mut raw);
-        if memchr(ESC, &raw).is_some() {
-            let mut clean = Vec::with_capacity(raw.len());
-            ansi::strip_into(&raw, &mut clean);
-            raw = clean;
-        }
-        let is_whole = trim_end(&raw) == trim_end(text.plain(row.message, &mut message));
-        self.scratch.joined = raw;
-        is_whole
+        let raw = ansi::stripped(self.batch.text.plain(row.raw, &mut self.scratch.joined));
+        trim_end(&raw) == trim_end(self.batch.text.plain(row.message, &mut Vec::new()))
     }
 
     /// Puts the record's existing fields before the new ones, because the last of equal names wins.

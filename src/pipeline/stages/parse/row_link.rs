@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use crate::base::event::envelope::text_members;
 use crate::base::event::json::{self, JsonType};
 use crate::base::event::{Level, Nanos, SECOND, SharedOrigin, Wrapping};
-use crate::pipeline::grammar::formats::{LineTime, parse_time};
+use crate::pipeline::grammar::formats::parse_time;
 use crate::pipeline::grammar::key_aliases::{KeyRole, role};
 
 /// The keys under which shippers and services number each row.
@@ -110,11 +110,6 @@ fn is_next_number(value: &[u8], last: &[u8]) -> bool {
     number(last).is_some_and(|last| number(value) == last.checked_add(1))
 }
 
-/// Whether a row has a field that the record's rows lack.
-pub(super) fn has_own_fields(record: RecordEnvelopes<'_>, own: &SharedOrigin) -> bool {
-    RowLink::between(record, own, true) == RowLink::OwnFields
-}
-
 /// The level with which a service has marked a row, if that is a warning or worse, and more serious than the mark of the row
 /// with the origin `first`.
 pub(super) fn more_serious_mark(first: Option<&SharedOrigin>, own: &SharedOrigin) -> Option<Level> {
@@ -171,8 +166,5 @@ pub(super) fn is_same(a: &[u8], b: &[u8]) -> bool {
 }
 
 fn to_time(value: &[u8]) -> Option<Nanos> {
-    match parse_time(value)? {
-        LineTime::Known(time) | LineTime::Local(time) if value.len() >= "1773111600".len() => Some(time),
-        _ => None,
-    }
+    parse_time(value)?.to_nanos().filter(|_| value.len() >= "1773111600".len())
 }

@@ -112,9 +112,7 @@ impl OpenRecordState {
         if !self.escaped {
             return;
         }
-        let stored = self.pieces.concat();
-        let mut plain = Vec::with_capacity(stored.len());
-        escape::unescape_into(&stored, &mut plain);
+        let plain = escape::unescaped(&self.pieces.concat());
         self.first_len = plain.len() as u32;
         self.pieces = vec![plain.into()];
         self.escaped = false;

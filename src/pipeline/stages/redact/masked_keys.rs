@@ -19,25 +19,19 @@ impl MaskedKeys {
         let (masked, rest) = key.split_at(memchr::memrchr(b'*', key)? + 1);
 
         loop {
-            let uses = self.0.entry(unescaped(key)).or_default();
+            let uses = self.0.entry(escape::unescaped(key)).or_default();
             *uses += 1;
             if *uses == 1 {
                 return None;
             }
 
             let numbered = [masked, format!("#{uses}").as_bytes(), rest].concat();
-            if let Entry::Vacant(free) = self.0.entry(unescaped(&numbered)) {
+            if let Entry::Vacant(free) = self.0.entry(escape::unescaped(&numbered)) {
                 free.insert(1);
                 return Some(numbered);
             }
         }
     }
-}
-
-fn unescaped(key: &[u8]) -> Vec<u8> {
-    let mut plain = Vec::with_capacity(key.len());
-    escape::unescape_into(key, &mut plain);
-    plain
 }
 
 /// Numbers the equal masked keys of an event, at any depth. The last one keeps its name.

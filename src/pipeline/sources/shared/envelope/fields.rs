@@ -7,7 +7,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
-use crate::base::lexer::escape::{escape_into, unescape_into};
+use crate::base::lexer::escape::{escape_into, unescaped};
 use crate::base::lexer::json::{self, JsonType};
 use crate::base::lexer::json_repair::repair;
 use crate::base::lexer::short_text::find_string_stop;
@@ -425,10 +425,7 @@ impl<'a> TreeParser<'a> {
         }
 
         self.at = json::string(self.text.as_bytes(), start - 1)?;
-        let stored = &self.text[start..self.at - 1];
-        let mut plain = Vec::with_capacity(stored.len() + 32);
-        unescape_into(stored.as_bytes(), &mut plain);
-        String::from_utf8(plain).ok().map(Cow::Owned)
+        String::from_utf8(unescaped(&self.text.as_bytes()[start..self.at - 1])).ok().map(Cow::Owned)
     }
 }
 

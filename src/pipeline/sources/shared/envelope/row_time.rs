@@ -22,17 +22,13 @@ impl Parts<'_, '_> {
         let time =
             self.take(Part::Time, to_time).or_else(|| self.take_alias(rank, |_, value| to_time(value)))?;
         for key in ["date", "time"] {
-            let other = self.fields.member(key).and_then(to_time).and_then(to_nanos);
-            if other.zip(to_nanos(time)).is_some_and(|(other, time)| other.abs_diff(time) < 1_000_000) {
+            let other = self.fields.member(key).and_then(to_time).and_then(LineTime::to_nanos);
+            if other.zip(time.to_nanos()).is_some_and(|(other, time)| other.abs_diff(time) < 1_000_000) {
                 self.fields.take_member(key);
             }
         }
         Some(time)
     }
-}
-
-fn to_nanos(time: LineTime) -> Option<i64> {
-    if let LineTime::Known(time) | LineTime::Local(time) = time { Some(time) } else { None }
 }
 
 fn to_time(value: &Value<'_>) -> Option<LineTime> {

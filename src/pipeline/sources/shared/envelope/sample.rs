@@ -171,14 +171,10 @@ fn find_listed(sample: &[&[u8]]) -> Option<&'static Form> {
 
 fn names_in(rows: &[SampledRow]) -> Vec<String> {
     let mut first_places = BTreeMap::new();
-    for row in rows {
-        for name in row.fields.keys() {
-            first_places.entry(name).or_insert_with(|| {
-                let key = name.rsplit('.').next().unwrap_or(name);
-                memmem::find(&row.text, format!("\"{key}\"").as_bytes())
-                    .or_else(|| memmem::find(&row.text, key.as_bytes()))
-            });
-        }
+    for (row, name) in rows.iter().flat_map(|row| row.fields.keys().map(move |name| (row, name))) {
+        let key = name.rsplit('.').next().unwrap_or(name);
+        let find = |text: &str| memmem::find(&row.text, text.as_bytes());
+        first_places.entry(name).or_insert_with(|| find(&format!("\"{key}\"")).or_else(|| find(key)));
     }
 
     let mut names = Vec::from_iter(first_places);

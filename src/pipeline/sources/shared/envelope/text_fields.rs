@@ -6,7 +6,7 @@ use super::catalog::{FORM_MEMBER, Form};
 use super::fields::{Fields, Value};
 use super::signs::is_applications_record;
 use super::text_header::{fields_of, without_colours};
-use crate::base::lexer::escape::unescape_into;
+use crate::base::lexer::escape;
 use crate::base::lexer::short_text::lossy_str;
 use crate::pipeline::grammar::formats::{FieldValue, LineTime, ParsedLine, logfmt};
 use crate::pipeline::grammar::key_aliases::{KeyRole, role};
@@ -79,9 +79,7 @@ fn level_label(list: &Value<'_>) -> Option<String> {
 }
 
 fn unescaped(text: &str) -> Value<'static> {
-    let mut plain = Vec::new();
-    unescape_into(text.as_bytes(), &mut plain);
-    Value::text(lossy_str(&plain).into_owned())
+    Value::text(lossy_str(&escape::unescaped(text.as_bytes())).into_owned())
 }
 
 /// All values of such a record, also the nested ones, with their dotted names.

@@ -5,7 +5,7 @@
 use std::ops::Range;
 
 use super::super::record::{RecordContext, finish_record};
-use super::{ContinuationState, Multiline, MultilineBatch, ParseFormat, RecordClass};
+use super::{ContinuationState, Multiline, MultilineBatch, ParseFormat};
 use crate::base::event::{Levels, Row, RowFlags, json};
 
 /// Maximum number of objects on a line. A line with more stays text.
@@ -41,7 +41,7 @@ impl MultilineBatch<'_> {
         row.key.index = row.key.index.saturating_add(number * INDEX_STEP);
         let zone_state = &mut self.state.slots[slot].zone_state;
         let extra = self.scratch.parser.read_line(self.batch, &mut row, zone_state, cx);
-        finish_record(self.batch, &mut row, &ContinuationState::new(RecordClass::Complete));
+        finish_record(self.batch, &mut row, &ContinuationState::complete());
         if number > 0 {
             self.batch.counts.emitted += 1;
             self.scratch.split_rows.push((from, self.batch.rows.len() as u32));

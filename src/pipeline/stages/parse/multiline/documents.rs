@@ -4,7 +4,7 @@
 //! * If a command needs only some fields, a document gets a narrow read, unless `extract` may look at it.
 
 use super::super::record::finish_record;
-use super::{ContinuationState, Multiline, MultilineBatch, ParseFormat, RecordClass};
+use super::{ContinuationState, Multiline, MultilineBatch, ParseFormat};
 use crate::base::event::{NO_TIME, Row, RowFlags};
 use crate::pipeline::skipping::field_need::FieldNeed;
 
@@ -66,15 +66,12 @@ impl<'a> MultilineBatch<'a> {
 
         let need = self.field_need();
         let skips_misses = self.prefiltered && self.parse.dropped_levels.is_empty();
-        let complete = ContinuationState::new(RecordClass::Complete);
         for (at, line) in rows.iter().enumerate().skip(from) {
             // An export's lines have a faster way.
             if line.stream != stream || !self.is_document(line) || at > from && self.may_be_exported(line) {
                 return at;
             }
-            let start = line.raw.start();
-            let has_hit =
-                self.batch.hits.is_searched() && self.batch.hits.any_within(start, start + line.raw.len());
+            let has_hit = self.batch.hits.is_searched() && self.batch.hits.any_in(line.raw);
             if skips_misses && !has_hit {
                 return at;
             }
@@ -87,12 +84,12 @@ impl<'a> MultilineBatch<'a> {
                 if let Some(extra) =
                     self.scratch.parser.read_narrow(self.batch, &mut row, zone_state, cx, need)
                 {
-                    finish_record(self.batch, &mut row, &complete);
+                    finish_record(self.batch, &mut row, &ContinuationState::complete());
                     self.emit(slot, at as u32, row, extra, dropped_levels);
                     continue;
                 }
             }
-            self.parse_single(slot, at as u32, row, &complete, dropped_levels);
+            self.parse_single(slot, at as u32, row, &ContinuationState::complete(), dropped_levels);
         }
         rows.len()
     }

@@ -47,10 +47,8 @@ impl MultilineBatch<'_> {
     /// row that needs the normal path, which gives the same result for the others.
     #[inline(always)]
     pub(super) fn read_exported(&mut self, rows: &[Row], from: usize) -> usize {
-        match rows.get(from).is_some_and(|row| self.may_be_exported(row)) {
-            true => self.read_exported_run(rows, from),
-            false => from,
-        }
+        let is_run = rows.get(from).is_some_and(|row| self.may_be_exported(row));
+        if is_run { self.read_exported_run(rows, from) } else { from }
     }
 
     #[inline(always)]
@@ -80,10 +78,8 @@ impl MultilineBatch<'_> {
         let needs_hit = self.prefiltered && parse.dropped_levels.is_empty();
         let keeps_all = self.batch.is_tapped || parse.prefilter.is_some();
         let dropped_levels = if keeps_all { Levels::default() } else { parse.dropped_levels };
-        let complete = ContinuationState::new(RecordClass::Complete);
         for (at, line) in rows.iter().enumerate().skip(from) {
-            let start = line.raw.start();
-            let is_miss = needs_hit && !self.batch.hits.any_within(start, start + line.raw.len());
+            let is_miss = needs_hit && !self.batch.hits.any_in(line.raw);
             // The last line of a run shows `extract` that the untimed lines after it are exported too.
             let may_skip = is_miss && rows.get(at + 1).is_some_and(|next| self.may_be_exported(next));
             if !is_candidate(line) || may_skip && !self.introduces_deployment(line) {
@@ -94,7 +90,7 @@ impl MultilineBatch<'_> {
             else {
                 return at;
             };
-            finish_record(self.batch, &mut row, &complete);
+            finish_record(self.batch, &mut row, &ContinuationState::complete());
             self.emit(slot, at as u32, row, extra, dropped_levels);
         }
         rows.len()

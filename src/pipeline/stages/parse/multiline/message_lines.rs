@@ -7,7 +7,7 @@ use super::super::continuation::awaits_frames;
 use super::super::state::OpenRecordState;
 use super::next_line::{NextLine, SAME_WRITE_WINDOW};
 use super::plain_view::plain_view;
-use super::{MultilineBatch, RowLink, push_plain, row_link};
+use super::{MultilineBatch, RowLink, push_further_lines, push_plain};
 use crate::base::event::{Row, RowFlags};
 use crate::pipeline::grammar::line_shape::is_call_frame;
 
@@ -42,7 +42,8 @@ impl MultilineBatch<'_> {
 
         let first = undecided.first().map(|record| &record.state).or(open.state.as_ref());
         if !first.is_some_and(|state| state.may_have_in_message(line.view))
-            || row_link::has_own_fields(self.envelopes_of(open), self.batch.origin(line.row))
+            || RowLink::between(self.envelopes_of(open), self.batch.origin(line.row), true)
+                == RowLink::OwnFields
         {
             return false;
         }
@@ -50,21 +51,13 @@ impl MultilineBatch<'_> {
             return true;
         }
 
-        let mut text = Vec::new();
-        match &open.buffered {
-            Some(held) => text.extend_from_slice(&plain_view(
-                &held.pieces.concat(),
-                held.escaped,
-                false,
-                &mut Vec::new(),
-            )),
-            None if open.lines.is_empty() => push_plain(line.text, open.row.raw, &mut text),
-            None => {}
+        let mut text = open.buffered.as_ref().map(|held| held.pieces.concat()).unwrap_or_default();
+        if open.buffered.is_none() && open.lines.is_empty() {
+            push_plain(line.text, open.row.raw, &mut text);
+        } else if open.buffered.as_ref().is_some_and(|held| held.escaped) {
+            text = plain_view(&text, true, false, &mut Vec::new()).into_owned();
         }
-        for span in &open.lines {
-            text.push(b'\n');
-            push_plain(line.text, *span, &mut text);
-        }
+        push_further_lines(line.text, &open.lines, &mut text);
         awaits_frames(&plain_view(&text, false, true, &mut Vec::new()))
     }
 
@@ -88,7 +81,7 @@ impl MultilineBatch<'_> {
     pub(super) fn join_undecided(&mut self, slot: usize, row: &Row) {
         let mut scratch = Vec::new();
         let view = plain_view(self.batch.text.stored(row.raw), row.raw.is_escaped(), true, &mut scratch);
-        let line = NextLine { row, view: &view, text: &self.batch.text, has_ansi: true };
+        let line = NextLine { row, view: &view, text: &self.batch.text };
         if !is_call_frame(&view)
             || !self.has_room_and_time(slot, row)
             || self.link(&self.scratch.open[slot], &line) == RowLink::Apart

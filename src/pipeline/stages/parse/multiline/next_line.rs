@@ -5,7 +5,7 @@ use super::super::continuation::Arrival;
 use super::super::record::analyse_first_line;
 use super::super::state::StreamState;
 use super::join_decision::JoinDecision;
-use super::open_record::OpenRecord;
+use super::open_record::{OpenRecord, first_line};
 use super::plain_view::plain_view;
 use crate::base::event::{Nanos, Row, SECOND, Text};
 use crate::pipeline::grammar::formats::{ParsedLine, parse_time_prefix};
@@ -40,8 +40,6 @@ pub(super) struct NextLine<'a> {
     pub view: &'a [u8],
     /// The text of its batch.
     pub text: &'a Text,
-    /// The batch may contain ANSI codes.
-    pub has_ansi: bool,
 }
 
 impl NextLine<'_> {
@@ -75,19 +73,8 @@ impl NextLine<'_> {
         let is_in_timed_log =
             stream.last_untimed.is_none_or(|seq| seq.abs_diff(self.row.key.seq) > TIMED_LINES);
         state.joins(self.view, Arrival { is_immediate: delay <= SAME_WRITE_WINDOW, is_in_timed_log }, || {
-            let mut scratch = Vec::new();
-            let first = match &open.buffered {
-                Some(held) => {
-                    plain_view(&held.pieces[0][..held.first_len as usize], held.escaped, true, &mut scratch)
-                }
-                None => plain_view(
-                    self.text.stored(open.row.raw),
-                    open.row.raw.is_escaped(),
-                    self.has_ansi,
-                    &mut scratch,
-                ),
-            };
-            analyse_first_line(&first, parsed)
+            let (first, is_escaped) = first_line(open.buffered.as_ref(), &open.row, self.text);
+            analyse_first_line(&plain_view(first, is_escaped, true, &mut Vec::new()), parsed)
         })
     }
 

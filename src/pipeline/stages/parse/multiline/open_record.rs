@@ -3,7 +3,7 @@
 use super::super::continuation::ContinuationState;
 use super::super::joined_rows::JoinedRows;
 use super::super::state::OpenRecordState;
-use crate::base::event::{NO_TIME, Nanos, Row, RowFlags, Span};
+use crate::base::event::{NO_TIME, Nanos, Row, RowFlags, Span, Text};
 
 /// The fast path's classification of an unparsed single-line record.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -42,7 +42,27 @@ pub(super) struct OpenRecord {
     pub(super) input_row: u32,
 }
 
+/// An open record's first line as it is stored, and whether it is escaped.
+#[inline(always)]
+pub(super) fn first_line<'a>(
+    held: Option<&'a OpenRecordState>,
+    row: &Row,
+    text: &'a Text,
+) -> (&'a [u8], bool) {
+    match held {
+        Some(held) => (&held.pieces[0][..held.first_len as usize], held.escaped),
+        None => (text.stored(row.raw), row.raw.is_escaped()),
+    }
+}
+
 impl OpenRecord {
+    pub(super) fn mark_cut(&mut self) {
+        self.row.flags.set(RowFlags::TRUNCATED);
+        if let Some(held) = &mut self.buffered {
+            held.cut = true;
+        }
+    }
+
     /// The number of lines joined so far.
     pub(super) fn line_count(&self) -> u32 {
         let in_batch = self.lines.len() as u32;

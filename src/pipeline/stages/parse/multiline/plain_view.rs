@@ -4,8 +4,8 @@ use std::borrow::Cow;
 
 use memchr::memchr;
 
-use crate::base::lexer::ansi::{self, ESC};
-use crate::base::lexer::literals;
+use crate::base::lexer::escape::unescape_into;
+use crate::base::lexer::{ansi, literals};
 use crate::pipeline::grammar::line_prefix::{split_syslog, starts_with_progress};
 use crate::pipeline::grammar::line_shape::is_documented_tool_line;
 
@@ -44,20 +44,11 @@ pub(super) fn plain_view<'a>(
     has_ansi: bool,
     scratch: &'a mut Vec<u8>,
 ) -> Cow<'a, [u8]> {
+    let mut text = stored;
     if escaped && memchr(b'\\', stored).is_some() {
         scratch.clear();
-        crate::base::event::escape::unescape_into(stored, scratch);
-        if has_ansi && memchr(ESC, scratch).is_some() {
-            let mut clean = Vec::with_capacity(scratch.len());
-            ansi::strip_into(scratch, &mut clean);
-            return Cow::Owned(clean);
-        }
-        return Cow::Borrowed(scratch);
+        unescape_into(stored, scratch);
+        text = scratch;
     }
-    if has_ansi && memchr(ESC, stored).is_some() {
-        scratch.clear();
-        ansi::strip_into(stored, scratch);
-        return Cow::Borrowed(scratch);
-    }
-    Cow::Borrowed(stored)
+    if has_ansi { ansi::stripped(text) } else { Cow::Borrowed(text) }
 }

@@ -139,12 +139,8 @@ fn outranks_line(batch: &Batch, at: usize, marks: EnvelopeMarks) -> bool {
     let row = &batch.rows[at];
     match marks.claim {
         LevelClaim::Fallback => false,
-        LevelClaim::Serious
-            if marks.level < Some(Level::Fatal) && row_level::is_only_on_stderr(batch, row) =>
-        {
-            false
-        }
-        LevelClaim::Serious => marks.level > row.level,
+        LevelClaim::Serious if marks.level == Some(Level::Fatal) => marks.level > row.level,
+        LevelClaim::Serious => marks.level > row.level && !row_level::is_only_on_stderr(batch, row),
         LevelClaim::Named => true,
     }
 }
