@@ -141,9 +141,15 @@ class Pairing:
         # The index of a new record, by that of an old one.
         self.partners: dict[int, int] = {}
 
-        text_keys = {key for record in old for key, value in record.items() if isinstance(value, str)}
+        self.pair_by_content()
+        # A new record may name a log where the old one named none.
+        self.new = [{key: value for key, value in record.items() if key not in LOG_KEYS} for record in new]
+        self.pair_by_content()
+
+    def pair_by_content(self) -> None:
+        text_keys = {key for record in self.old for key, value in record.items() if isinstance(value, str)}
         self.pair_by_texts(text_keys)
-        self.pair_by_values({key for record in old for key in record} - {"id"})
+        self.pair_by_values({key for record in self.old for key in record} - {"id"})
         for keys in IDENTITIES:
             self.pair_by_keys(keys)
         self.pair_by_position()
