@@ -34,9 +34,14 @@ fn only_a_condition_on_the_level_warns_of_json_without_levels() {
         let stderr = run("orders.yaml", "order > 1").output().assert_code(0).stderr;
         assert!(!stderr.contains("understood") && !stderr.contains("levels"), "{stderr}");
 
+        mcpp(["logs", &path, "--fail-on=order < 0"]).output().assert_code(0);
+        mcpp(["logs", &path, "--fail-on=level >= ERROR"])
+            .output()
+            .assert_code(1)
+            .assert_stderr_contains("has no levels");
+
         for command in [
             mcpp(["logs", &path, "--level=error"]),
-            mcpp(["logs", &path, "--fail-on=level >= ERROR"]),
             mcpp(["analyze", &path, "--where=level >= WARN"]),
             mcpp(["query", "where level == ERROR", &path]),
             run("errors.yaml", "level >= ERROR"),

@@ -243,8 +243,10 @@ fn a_known_line_reads_the_same_in_an_export() {
 #[test]
 fn a_cell_of_several_lines_stays_whole_however_often_it_repeats() {
     let mut generator = Generator::new(7);
-    for (layout, trace) in (0..10).zip([TRACEBACK, JAVA_TRACE].into_iter().cycle()) {
-        let mut log = generator.log(&vec![FORMATS[0]; 5 + layout]);
+    for (layout, trace) in
+        (0..30).zip([TRACEBACK, JAVA_TRACE, "cannot pay\nsecond try\nThird try"].into_iter().cycle())
+    {
+        let mut log = generator.log(&vec![FORMATS[0]; 5 + layout % 7]);
         log.iter_mut().for_each(|record| record.text = trace.to_owned());
         let dir = test_dir();
         let read = |words: &[&str]| on_files(dir.path(), [export_of(&log, layout)], words).output();
@@ -255,7 +257,8 @@ fn a_cell_of_several_lines_stays_whole_however_often_it_repeats() {
 }
 
 /// The starts that tools which no catalog lists put before each line. `NAME` differs between logs.
-const PREFIXES: [&str; 8] = [
+const PREFIXES: [&str; 9] = [
+    "%FT%T%.6fZ stderr ",
     "%FT%T%.3fZ ",
     "%FT%T%.6f+00:00 app[NAME.1]: ",
     "%T NAME.1  | ",
@@ -301,6 +304,21 @@ fn a_guessed_prefix_gains_the_lines_values_and_stays_in_raw() {
         if prefix.contains("NAME") {
             assert_eq!(read(&["logs", "--format=json", "--filter", name]).json().len(), log.len(), "{text}");
         }
+    }
+}
+
+#[test]
+fn a_secret_in_a_guessed_prefix_is_masked_in_every_field() {
+    for secret in ["password: hx7Q5 ", "token=hx7Q5 | "] {
+        let (text, _) = prefixed_log(&mut Generator::new(14), &format!("NAME {secret}"), "Gw");
+        let dir = test_dir();
+        let output =
+            on_files(dir.path(), [text], &["logs", "--redact", "--format=json"]).output().assert_code(0);
+        assert!(
+            output.text().contains("\"prefix\"") && !output.text().contains("hx7Q5"),
+            "{}",
+            output.text()
+        );
     }
 }
 

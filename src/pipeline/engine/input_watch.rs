@@ -159,14 +159,25 @@ impl InputWatch {
         if self.doubts_check() {
             obstacles.push("a record that was not understood may match".to_owned());
         }
+        if self.gate_reads(|field| field == Field::LEVEL) && self.has_log_without_levels() {
+            obstacles.push("a log has no levels; --level-field names their field".to_owned());
+        }
         obstacles.extend(self.gate_fragments.obstacles());
         obstacles
     }
 
     /// Whether the question's check reads the text of records.
     pub fn gate_reads_text(&self) -> bool {
-        let names = self.tally.check().into_iter().flat_map(|check| check.field_names());
-        names.map(|(name, _)| Field::named(name)).any(|field| field.is_pattern() || field == Field::MESSAGE)
+        self.gate_reads(|field| field.is_pattern() || field == Field::MESSAGE)
+    }
+
+    fn gate_reads(&self, is_wanted: fn(Field) -> bool) -> bool {
+        let mut names = self.tally.check().into_iter().flat_map(|check| check.field_names());
+        names.any(|(name, _)| is_wanted(Field::named(name)))
+    }
+
+    fn has_log_without_levels(&self) -> bool {
+        self.lock().logs.values().flatten().any(|log| log.objection() == Some(Objection::NoLevels))
     }
 
     /// The signals of calls that the question's check needs and a server's log has not shown.

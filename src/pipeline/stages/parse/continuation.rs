@@ -537,7 +537,7 @@ fn starts_error(line: &[u8]) -> bool {
 }
 
 /// Whether a line has no header and no time, and starts no report of its own.
-fn is_bare_text(line: &[u8]) -> bool {
+pub(super) fn is_bare_text(line: &[u8]) -> bool {
     ContinuationState::begin(line).kind == RecordClass::Text
         && !formats::has_header(line)
         && !is_own_record(line)

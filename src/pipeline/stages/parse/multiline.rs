@@ -279,14 +279,9 @@ impl<'a> MultilineBatch<'a> {
         if known != u32::MAX {
             return known as usize;
         }
-        let hash = match origin {
-            0 => 0,
-            _ => writer_hash(&self.batch.origins[origin]),
-        };
-        let slot = match self.scratch.slot_index.find(hash, row.stream) {
-            Some(slot) => slot,
-            None => self.state.add(&mut self.scratch.slot_index, hash, row.stream),
-        };
+        let hash = if origin == 0 { 0 } else { writer_hash(&self.batch.origins[origin]) };
+        let found = self.scratch.slot_index.find(hash, row.stream);
+        let slot = found.unwrap_or_else(|| self.state.add(&mut self.scratch.slot_index, hash, row.stream));
         self.state.slots[slot].last_used = self.state.batches;
         let given = self.parse.date_order.unwrap_or(self.batch.date_orders);
         let orders = &mut self.state.slots[slot].zone_state.date_orders;
@@ -1030,15 +1025,10 @@ impl MultilineBatch<'_> {
     /// Updates sparse columns to the new row indexes.
     fn remap_columns(&mut self) {
         let row_map = &self.scratch.row_map;
-        let sparse: Vec<(Field, Vec<_>)> = self
-            .batch
-            .columns()
-            .iter()
-            .filter_map(|(field, column)| match column {
-                Column::Sparse(cells) if !PARSED_COLUMNS.contains(field) => Some((*field, cells.clone())),
-                _ => None,
-            })
-            .collect();
+        let sparse = Vec::from_iter(self.batch.columns().iter().filter_map(|(field, column)| match column {
+            Column::Sparse(cells) if !PARSED_COLUMNS.contains(field) => Some((*field, cells.clone())),
+            _ => None,
+        }));
         for (field, cells) in sparse {
             let copies = self.scratch.split_rows.iter().filter_map(|&(from, to)| {
                 Some((to, cells[cells.binary_search_by_key(&from, |(row, _)| *row).ok()?].1))

@@ -5,7 +5,8 @@
 //! * The text is unescaped and may contain any bytes.
 //! * A malformed line is kept as text, with the time of the previous line.
 //! * A crash or a full disk leaves a line without its end, and the next record follows it directly. That record has a
-//!   header that is not older than the torn line's. A header that a program quotes is older.
+//!   header that is not older than the torn line's, unless the runtime has stamped both streams at once. A header that a program
+//!   quotes is older.
 
 use std::ops::Range;
 
@@ -136,6 +137,9 @@ impl Cri {
     }
 }
 
+/// The longest time between a runtime's stamp on a line and its write, during which the other stream may write a later line.
+const MAX_STREAM_LAG: Nanos = 100_000_000;
+
 /// The start of a record that was appended to a torn line. `header` is the line's own, unless that is torn too.
 #[inline]
 fn find_next_record(line: &[u8], header: Option<&CriLine>) -> Option<usize> {
@@ -147,7 +151,10 @@ fn find_next_record(line: &[u8], header: Option<&CriLine>) -> Option<usize> {
         if let Some(clock_at) = memrchr(b'T', &line[clock_from..stream_at]) {
             let start = clock_from + clock_at - DATE_LEN;
             let next = parse_header(&line[start..], &mut TimeReader::default());
-            if next.is_some_and(|next| header.is_none_or(|header| next.time >= header.time)) {
+            let follows = |next: CriLine, own: &CriLine| {
+                next.time >= own.time || next.stream != own.stream && own.time - next.time < MAX_STREAM_LAG
+            };
+            if next.is_some_and(|next| header.is_none_or(|own| follows(next, own))) {
                 return Some(start);
             }
         }

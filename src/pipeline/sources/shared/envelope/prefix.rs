@@ -1,7 +1,7 @@
 //! Guesses a prefix that an unknown tool has put before each line: the place after which the grammar understands the most.
 //!
-//! * Only the rows that the grammar has not understood are evidence. Another row is cut only if it has such a prefix before a
-//!   second header or an indented line, as no known format has.
+//! * Only the rows that the grammar has not understood are evidence. Another row is cut only if such a prefix ends in
+//!   a stream, or precedes a second header or an indented line, as in no known format.
 //! * No cut costs a row its time, its level or its fields. `raw` keeps the prefix.
 
 use std::cmp::Reverse;
@@ -29,10 +29,11 @@ const MIN_ROWS: usize = 5;
 /// The least sum of [`gain`]s: one header with a time and a level, or two lesser signs.
 const MIN_GAIN: usize = 3;
 
-/// The parts of a prefix that change with the time.
+/// The parts of a prefix that change with the time or the stream.
 static VARIABLE: LazyLock<Regex> = LazyLock::new(|| {
-    Regex::new(r"(?-u)[0-9]+|Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec|Mon|Tue|Wed|Thu|Fri|Sat|Sun")
-        .expect("the pattern is valid")
+    let names =
+        "Jan|Feb|Mar|Apr|May|Jun|Jul|Aug|Sep|Oct|Nov|Dec|Mon|Tue|Wed|Thu|Fri|Sat|Sun|stdin|stdout|stderr";
+    Regex::new(&format!("(?-u)[0-9]+|{names}")).expect("the pattern is valid")
 });
 
 fn shape(prefix: &[u8]) -> Vec<u8> {
@@ -96,7 +97,8 @@ fn gain(row: &[u8], own: Signs, start: usize) -> usize {
 /// Whether a cut leaves a row its level, its time and its known format.
 fn is_harmless(row: &[u8], own: Signs, start: usize) -> bool {
     let rest = Signs::of(&row[start..]);
-    (!own.is_known || rest.has_whole_header() || row[start..].starts_with(b"   "))
+    let follows_stream = row[..start].ends_with(b" stdout ") || row[..start].ends_with(b" stderr ");
+    (!own.is_known || rest.has_whole_header() || row[start..].starts_with(b"   ") || follows_stream)
         && (own.level.is_none() || own.level == rest.level)
         && first_time(row, start).is_none_or(|(_, place)| place.end <= start)
 }
@@ -128,16 +130,15 @@ pub(super) fn cut<'a>(row: &'a str, shapes: &BTreeSet<Vec<u8>>) -> Option<(TextF
     let place = place.unwrap_or_default();
     let rest = [&bytes[..place.start], &bytes[place.end..start]].join(&b' ');
     let rest = lossy_str(&rest);
-    let is_separator =
-        |sign: char| sign == '[' || u8::try_from(sign).is_ok_and(|sign| SEPARATORS.contains(&sign));
     let mut others = Vec::new();
-    for word in rest.split_ascii_whitespace().map(|word| word.trim_matches(is_separator)) {
-        match word {
+    for word in rest.split_ascii_whitespace() {
+        match word.trim_matches(|sign: char| sign.is_ascii_punctuation()) {
             "" => {}
-            "stdout" | "stderr" => fields.insert("stream", Value::text(word.to_owned())),
+            stream @ ("stdout" | "stderr") => fields.insert("stream", Value::text(stream.to_owned())),
+            // `redact` knows a secret by the sign after its name.
             _ => others.push(word),
         }
     }
-    fields.insert("prefix", Value::text(others.join(" ")));
+    fields.insert("prefix", Value::text(others.join(" ").trim_matches([':', ';', ',', '|']).to_owned()));
     Some((TextFields { fields, time }, start))
 }

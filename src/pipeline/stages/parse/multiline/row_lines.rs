@@ -1,5 +1,6 @@
-//! Reads an envelope's text of several lines. With a level, it is one record; without one, it is read like a plain log.
+//! Reads an envelope's text of several lines. With a level, it is one record. Without one, a header or a crash starts another.
 
+use super::super::continuation::is_bare_text;
 use super::adjacent_objects::INDEX_STEP;
 use super::{JoinDecision, MultilineBatch, RowLink};
 use crate::base::event::{Row, Wrapping};
@@ -32,7 +33,9 @@ impl MultilineBatch<'_> {
 
             let further = self.batch.counts.emitted - earlier;
             line.key.index += (further + 1).min(2 * MAX_RECORDS) as u32 * INDEX_STEP;
-            let is_one_record = marks.level.is_some() || further >= MAX_RECORDS;
+            let text = self.batch.text.stored(raw);
+            let is_text = || text.first().is_some_and(u8::is_ascii_alphabetic) && is_bare_text(text);
+            let is_one_record = marks.level.is_some() || further >= MAX_RECORDS || is_text();
             let link = if is_one_record { RowLink::SameRow } else { RowLink::Unknown };
             if self.place_line(u32::MAX, &line, Some(link)) == JoinDecision::Join {
                 // The decoder has not counted the line.

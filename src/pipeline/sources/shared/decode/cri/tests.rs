@@ -100,6 +100,12 @@ proptest! {
     }
 
     #[test]
+    fn a_record_of_the_other_stream_may_be_a_little_older_than_a_torn_line(torn in RECORD, lag in 1i64..100) {
+        let input = format!("{}{torn}{}next\n", header(lag, "Z", 'F').replace("stderr", "stdout"), header(0, "Z", 'F'));
+        prop_assert_eq!(texts_of(&input, 1), [&*torn, "next"]);
+    }
+
+    #[test]
     fn a_part_without_an_end_leaves_the_next_record_whole(
         (torn, next) in (RECORD, RECORD),
         (length, pause, step) in (1usize..20, 0i64..100_000, 1usize..300),
