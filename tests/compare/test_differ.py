@@ -45,6 +45,11 @@ def verdict(old: Answer, new: Answer, entries: str = "") -> Verdict:
 
 
 class Differ(unittest.TestCase):
+    def test_a_record_that_gains_a_log_keeps_its_partner(self) -> None:
+        old = [{"message": "ready", "level": "INFO"}, FULL]
+        self.assertEqual(found(old, [READY, FULL]), [])
+        self.assertEqual(found(old, [READY | {"level": "WARN"}, FULL]), [("[].level", '"INFO"', '"WARN"')])
+
     def test_added_key_passes_at_any_depth(self) -> None:
         self.assertEqual(found({"a": [{"b": {}}]}, {"a": [{"b": {"c": 1}, "d": "x"}], "e": 2}), [])
 

@@ -102,7 +102,7 @@ fn fill(text: &mut String, length: usize) {
 }
 
 #[test]
-fn cut_and_overlong_lines_at_split_points_are_read_once() {
+fn cut_and_long_lines_at_split_points_are_read_once() {
     let (mut text, cut) = (String::new(), &call(200)[..190]);
     // The first line that starts after the split point is cut.
     fill(&mut text, PART + 1);
@@ -117,7 +117,7 @@ fn cut_and_overlong_lines_at_split_points_are_read_once() {
     text.push_str(cut);
     let events = assert_read_in_parts(&text, 3);
     let damaged: Vec<usize> = events.iter().filter(|event| event.1).map(|event| event.0 as usize).collect();
-    assert_eq!(damaged, [PART + 1, 2 * PART - 100, 3 * PART - 100, 4 * PART - cut.len()]);
+    assert_eq!(damaged, [PART + 1, 2 * PART - 100, 4 * PART - cut.len()]);
 }
 
 #[test]

@@ -233,7 +233,8 @@ fn is_beside_its_phrase(status: &str, before: &str, after: &str) -> bool {
     let Some(phrase) = status.parse::<StatusCode>().ok().and_then(|status| status.canonical_reason()) else {
         return false;
     };
-    let (before, after) = (end_of(before).trim_end_matches(SIGNS), after.trim_start_matches(SIGNS));
+    let before = end_of(before).trim_end_matches(SIGNS);
+    let after = after.trim_start_matches(SIGNS);
     let neighbours = [before.get(before.len().saturating_sub(phrase.len())..), after.get(..phrase.len())];
     neighbours.into_iter().flatten().any(|words| words.eq_ignore_ascii_case(phrase))
 }

@@ -200,7 +200,8 @@ impl InputWatch {
     pub fn unknown_logs(&self) -> Vec<(String, String)> {
         let describe = |(name, log): (&String, &Option<Box<FormatSample>>)| {
             let log = log.as_ref()?;
-            let (shown, start) = (blank_controls(name), &log.first_line);
+            let shown = blank_controls(name);
+            let start = &log.first_line;
             let note = match log.objection()? {
                 Objection::UnknownFormat(reason) => {
                     format!("the format of {shown} was not understood: {reason}, and starts with: {start}")

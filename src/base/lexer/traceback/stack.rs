@@ -172,7 +172,8 @@ fn go_file(line: &str) -> Option<&str> {
 }
 
 fn go_frame(function: &str, file: &str) -> Option<String> {
-    let (function, file) = (function.trim(), go_file(file)?);
+    let function = function.trim();
+    let file = go_file(file)?;
     let without_arguments = function.rsplit_once('(').filter(|_| function.ends_with(')'));
     let function = without_arguments.map_or(function, |(name, _)| name);
     // A build with `-trimpath` gives the standard library short paths, and other modules their versions.

@@ -45,7 +45,9 @@ impl Exception {
             return None;
         }
 
-        let (mut with_traceback, mut class_field, mut with_class) = (None, None, None);
+        let mut with_traceback = None;
+        let mut class_field = None;
+        let mut with_class = None;
         leaves::for_each(event, &mut |path, value| {
             let (Value::Text(stored) | Value::Escaped(stored) | Value::Json(stored)) = value else { return };
             if with_traceback.is_some() {

@@ -64,13 +64,16 @@ impl<T> Best<T> {
 impl FailedRequest {
     /// Reads a record that has no message, a failure's status, and a method or a path.
     pub fn from_event(event: &Event<'_>) -> Option<FailedRequest> {
-        let (batch, row) = (event.batch, event.row());
+        let batch = event.batch;
+        let row = event.row();
         let has_message = !matches!(batch.text.stored(row.message), b"" | b"-") && !is_document(batch, row);
         if has_message {
             return None;
         }
 
-        let (mut method, mut path, mut status) = (Best(None), Best(None), Best(None));
+        let mut method = Best(None);
+        let mut path = Best(None);
+        let mut status = Best(None);
         let mut bytes = Vec::new();
         leaves::for_each(event, &mut |key, value: Value<'_>| {
             bytes.clear();
