@@ -323,6 +323,25 @@ fn a_secret_in_a_guessed_prefix_is_masked_in_every_field() {
 }
 
 #[test]
+fn a_removed_prefix_leaves_the_text() {
+    let mut generator = Generator::new(15);
+    for prefix in PREFIXES.iter().filter(|prefix| prefix.contains("NAME")) {
+        let (text, log) = prefixed_log(&mut generator, prefix, "kuqz");
+        let dir = test_dir();
+        write_file(dir.path(), "shop.log", text);
+        let pipeline = json!({
+            "sources": { "in": { "file": { "paths": ["shop.log"] } } },
+            "stages": [{ "parse": { "unwrap": true } }, { "keep": "level" }, { "set": { "whole": "raw" } }],
+            "sinks": { "out": { "console": { "format": "json" } } },
+        });
+        let output =
+            mcpp(["run", "--once", &write_file(dir.path(), "app.yaml", pipeline.to_string())]).output();
+        assert_eq!(output.json().len(), log.len(), "{prefix}");
+        assert!(!output.text().contains("kuqz"), "{}", output.text());
+    }
+}
+
+#[test]
 fn a_guess_leaves_the_known_lines_of_its_log_alone() {
     let mut generator = Generator::new(9);
     let mut texts = Vec::new();

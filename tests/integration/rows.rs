@@ -261,7 +261,8 @@ fn a_call_has_the_name_in_the_parameters_beside_its_method() {
         ),
         (json!({ "method": "prompts/get", "data": { "name": "ship", "arguments": {} } }), Value::Null),
     ] {
-        let record = json!({ "level": "info", "message": "Received: tools/call", "context": context });
+        let message = format!("Received: {}", context["method"].as_str().unwrap());
+        let record = json!({ "level": "info", "message": message, "context": context });
         let events = run_on(&to_lines([record]), &["logs", "--format=json"]).json();
         assert_eq!(events[0]["tool"], name, "{context}");
     }

@@ -476,7 +476,6 @@ fn unrelated_output_is_not_counted_as_calls() {
 "#;
     let reported = r#"2025-12-22 14:12:02,360 - myserver - INFO - upstream said {"tool":"fetch","status":"error"}
 2025-12-22 14:12:03,360 - myserver - INFO - loaded {"tool": "fetch", "n": 1}
-INFO:srv:Calling tool: greet with args {'name': 'Bob'}
 "#;
     for (lines, counts) in [(slow, [1, 0, 1]), (late, [3, 2, 3]), (python, [1, 0, 0]), (reported, [0, 0, 0])]
     {

@@ -7,7 +7,7 @@ use crate::base::lexer::ansi;
 use crate::base::lexer::short_text::{lossy_str, split_lines};
 use crate::pipeline::grammar::formats::{self, ParsedLine, logfmt, own_level, python_rich};
 use crate::pipeline::sources::shared::envelope::fields::Fields;
-use crate::pipeline::sources::shared::envelope::signs::is_applications_record;
+use crate::pipeline::sources::shared::envelope::text_fields::is_applications_record;
 use crate::pipeline::stages::fields::record_fields;
 
 /// A record whose key starts so reports an error of its own, whatever its message quotes.

@@ -1,6 +1,5 @@
 //! Judges how much the grammar understands of a text.
 
-use super::fields::{Fields, Value};
 use super::text_fields::text_of;
 use crate::base::event::{Level, json};
 use crate::base::lexer::ansi;
@@ -12,10 +11,6 @@ use crate::pipeline::grammar::line_shape::{is_documented_tool_line, is_frame, is
 
 /// The shortest message that makes a text with a time, but no level, a log line. A zone's name is shorter.
 const MIN_MESSAGE_LEN: usize = 8;
-
-/// The keys that logging libraries write, and that shippers and services do not, besides those of a logger's name.
-const LIBRARY_KEYS: [&str; 9] =
-    ["msg", "event", "M", "@m", "@mt", "MessageTemplate", "levelname", "level_name", "LogLevel"];
 
 /// The signs of a log line in a text.
 #[derive(Clone, Copy, Debug, Default)]
@@ -107,25 +102,4 @@ pub(super) fn is_trace_line(text: &[u8]) -> bool {
     let line = text.trim_ascii_end();
     let rest = line.trim_ascii_start();
     !line.contains(&b'\n') && (rest.len() < line.len() && is_frame(rest) || is_goroutine(line))
-}
-
-/// Whether a logging library has written a JSON or logfmt record, and no shipper has added to it. Its message is then no line
-/// of another log, whatever it looks like.
-pub(crate) fn is_applications_record(fields: &Fields<'_>) -> bool {
-    let mut has_level = false;
-    let mut has_library_key = false;
-    for (key, value) in fields.iter() {
-        let role = role(key.as_bytes());
-        let is_stream = matches!(value.as_str(), Some("stdout" | "stderr")) && !key.contains("logger");
-        if is_stream
-            || matches!((key, value), ("log", Value::String(_)) | ("kubernetes" | "container_name", _))
-        {
-            return false;
-        }
-        // Serilog omits the level Information, and MongoDB calls its level `s`.
-        has_level |= matches!(role, Some(KeyRole::Level(_))) || matches!(key, "@t" | "s");
-        has_library_key |= LIBRARY_KEYS.contains(&key) && value.as_str().is_some()
-            || matches!(role, Some(KeyRole::Logger(_))) && key != "SYSLOG_IDENTIFIER";
-    }
-    has_level && has_library_key
 }

@@ -4,7 +4,6 @@ use std::ops::Range;
 
 use super::catalog::{FORM_MEMBER, Form};
 use super::fields::{Fields, Value};
-use super::signs::is_applications_record;
 use super::text_header::{fields_of, without_colours};
 use crate::base::lexer::escape;
 use crate::base::lexer::short_text::lossy_str;
@@ -13,6 +12,10 @@ use crate::pipeline::grammar::key_aliases::{KeyRole, role};
 
 /// The depth up to which members are searched.
 const MAX_DEPTH: usize = 6;
+
+/// The keys that logging libraries write, and that shippers and services do not, besides those of a logger's name.
+const LIBRARY_KEYS: [&str; 9] =
+    ["msg", "event", "M", "@m", "@mt", "MessageTemplate", "levelname", "level_name", "LogLevel"];
 
 /// A text, a number or an object in a record.
 pub(crate) struct FlatValue {
@@ -62,6 +65,27 @@ pub(super) fn of_record(row: &str) -> Option<TextFields<'_>> {
         fields.insert("msg", if is_escaped { unescaped(text) } else { Value::text(text) });
     }
     Some(TextFields { fields, time: parsed.time })
+}
+
+/// Whether a logging library has written a JSON or logfmt record, and no shipper has added to it. Its message is then no line
+/// of another log, whatever it looks like.
+pub(crate) fn is_applications_record(fields: &Fields<'_>) -> bool {
+    let mut has_level = false;
+    let mut has_library_key = false;
+    for (key, value) in fields.iter() {
+        let role = role(key.as_bytes());
+        let is_stream = matches!(value.as_str(), Some("stdout" | "stderr")) && !key.contains("logger");
+        if is_stream
+            || matches!((key, value), ("log", Value::String(_)) | ("kubernetes" | "container_name", _))
+        {
+            return false;
+        }
+        // Serilog omits the level Information, and MongoDB calls its level `s`.
+        has_level |= matches!(role, Some(KeyRole::Level(_))) || matches!(key, "@t" | "s");
+        has_library_key |= LIBRARY_KEYS.contains(&key) && value.as_str().is_some()
+            || matches!(role, Some(KeyRole::Logger(_))) && key != "SYSLOG_IDENTIFIER";
+    }
+    has_level && has_library_key
 }
 
 /// The level in a list of labels: `{"name":"level","value":"error"}`, `"level:error"` or `"level=error"`.

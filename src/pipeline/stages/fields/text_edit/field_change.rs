@@ -9,6 +9,9 @@ use crate::base::event::{Batch, Cell, RecordField, RowFlags, Span, Text, Value, 
 use crate::base::text::template::write_value;
 use crate::pipeline::expr::elements;
 
+/// The envelope's field with the words of a guessed prefix.
+const PREFIX_KEY: &[u8] = b"prefix";
+
 /// A longer key is not looked for.
 const MAX_NAME_LEN: usize = 256;
 
@@ -102,6 +105,8 @@ pub(super) struct FieldChange {
     pub naming: Naming,
     /// Whether the record's own text must have it, and not only an envelope.
     pub is_of_line: bool,
+    /// It has the words of a guessed prefix, which `raw` may separate otherwise.
+    pub is_prefix: bool,
     /// The bytes around its place in `raw`, if they are known and are not those around `source`.
     pub context: Option<Context>,
     /// For a number without a name: how many equal ones precede it in the record, and how many the record has.
@@ -126,6 +131,7 @@ impl FieldChange {
             evidence: if is_named && evidence != Evidence::Message { Evidence::Name } else { evidence },
             naming: if is_named { Naming::of(&batch.text, written.unwrap_or(key)) } else { Naming::Unknown },
             is_of_line: evidence != Evidence::Context,
+            is_prefix: false,
             context: None,
             equal_numbers: (0, 1),
             findings: Findings::default(),
@@ -149,6 +155,11 @@ impl FieldChange {
         if is_member && change.evidence == Evidence::Position {
             change.evidence = Evidence::Name;
         }
+        // The values of a guessed prefix are in `raw`, and most have no name there.
+        if is_member && json::get_path(envelope, PREFIX_KEY) != Value::Missing {
+            change.evidence = Evidence::Position;
+            change.is_prefix = batch.text.stored(change.name) == PREFIX_KEY;
+        }
         change
     }
 
@@ -163,7 +174,7 @@ impl FieldChange {
         let is_expected = match self.evidence {
             Evidence::Message => self.source.is_some_and(|message| !message.is_empty()),
             Evidence::Name => self.is_of_line && (is_in_message || has_name_in_raw),
-            Evidence::Position => is_in_message,
+            Evidence::Position => is_in_message || self.is_prefix,
             Evidence::Context => false,
         };
         is_expected && !is_in_raw

@@ -13,8 +13,10 @@ use crate::pipeline::stages::watch::StepPaths;
 /// Returns the name of such a field. The sample's `rows` have this form.
 pub(super) fn find(needed: &StepPaths, form: &SampledForm, rows: &[&[u8]]) -> Option<String> {
     let needed = needed.lock();
-    if needed.hides_others && form.message.is_some() {
-        return form.message.clone();
+    if let Some(name) = &form.message
+        && (needed.hides_others || needed.paths.iter().any(|path| path.in_record().covers(name.as_bytes())))
+    {
+        return Some(name.clone());
     }
     if form.is_own_line() {
         return None;

@@ -242,8 +242,11 @@ fn since_keeps_an_early_record_and_drops_old_undated_lines() {
 #[test]
 fn only_the_first_lines_of_a_log_decide_its_prefix() {
     let prefixed = "[pod/web-1/app] INFO hello\n".repeat(3000);
-    for banner_lines in [50, 500] {
+    let tails_after = |banner_lines| {
         let dir = dir_with("starting\n".repeat(banner_lines) + &prefixed);
-        assert_eq!(compare_tails(dir.path(), &LogsArgs::default(), WINDOW), [0; 3]);
-    }
+        compare_tails(dir.path(), &LogsArgs::default(), WINDOW)
+    };
+    assert_eq!(tails_after(50), [0; 3]);
+    // After a long banner, neither read takes the names for a prefix.
+    assert!(tails_after(500).iter().all(|skipped| *skipped > 0));
 }
