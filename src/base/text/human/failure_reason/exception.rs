@@ -5,7 +5,7 @@
 //! 3. A text that starts with a class: `TimeoutError: no answer`.
 
 use crate::base::event::escape::unescape_into;
-use crate::base::event::{Event, Value, json};
+use crate::base::event::{Cell, Event, RecordField, Value, json};
 use crate::base::lexer::error_words::is_empty_value;
 use crate::base::lexer::short_text::lossy_str;
 use crate::base::lexer::{literals, traceback};
@@ -41,7 +41,14 @@ struct ClassField {
 impl Exception {
     /// Finds the exception of a record. A relay's line has none, because its fields are a client's or a tool's data.
     pub fn from_event(event: &Event<'_>) -> Option<Exception> {
-        if event.row().fields_len == 0 || is_relayed_call(event.batch, event.row()) {
+        let batch = event.batch;
+        let is_candidate = |pair: &RecordField| match pair.value {
+            Cell::Text(text) => {
+                may_have_exception(batch.text.stored(text)) || may_name_class(batch.text.stored(pair.key))
+            }
+            other => matches!(other, Cell::Json(_)),
+        };
+        if !batch.record_fields(event.row()).iter().any(is_candidate) || is_relayed_call(batch, event.row()) {
             return None;
         }
 
@@ -120,6 +127,13 @@ fn is_about_error(path: &str) -> bool {
             || key.contains("error")
             || key.contains("exception")
     })
+}
+
+fn may_name_class(key: &[u8]) -> bool {
+    let key = &key[..key.iter().rposition(u8::is_ascii_alphanumeric).map_or(0, |last| last + 1)];
+    CLASS_KEYS
+        .iter()
+        .any(|end| key[key.len().saturating_sub(end.len())..].eq_ignore_ascii_case(end.as_bytes()))
 }
 
 /// Rules out most values before they are copied: a traceback has several lines, and a class has its ending.

@@ -46,8 +46,9 @@ pub(super) fn of_form<'a>(row: &'a str, form: &Form) -> Option<Fields<'a>> {
 pub(super) fn of_record(row: &str) -> Option<TextFields<'_>> {
     if row.starts_with('{') {
         let Value::Object(mut fields) = Value::parse_leniently(row)? else { return None };
-        let labelled =
-            fields.iter().find_map(|(key, list)| Some((format!("{key}.level"), level_label(list)?)));
+        let labelled = fields
+            .iter()
+            .find_map(|(key, list)| level_label(list).map(|level| (format!("{key}.level"), level)));
         if let Some((name, level)) = labelled {
             fields.insert(name, Value::text(level));
         }
