@@ -7,6 +7,7 @@ import struct
 import threading
 from collections import defaultdict
 from collections.abc import Iterator
+from compression import zstd
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import protobuf
@@ -70,6 +71,8 @@ class Handler(BaseHTTPRequestHandler):
         body = self.rfile.read(int(self.headers["Content-Length"] or 0))
         if self.headers["Content-Encoding"] == "gzip":
             return gzip.decompress(body)
+        if self.headers["Content-Encoding"] == "zstd":
+            return zstd.decompress(body)
         return body
 
     def respond(self, document: Json, status: int = 200) -> None:
