@@ -29,7 +29,7 @@ use super::address::Address;
 use super::backend::SharedBackend;
 use super::client::Client;
 use super::deployment::{ContainerState, Deployment};
-use crate::mcp::client::{self, McpError, McpSession, ProbeMode, ToolListing};
+use crate::mcp::client::{self, McpEndpoint, McpError, McpSession, ProbeMode, ToolListing};
 use served_ports::served_ports;
 
 /// Label that sets a deployment's endpoint; see [`Prober::list_tools`] for the syntax.
@@ -183,7 +183,7 @@ struct ProbeTargets {
 }
 
 impl Prober {
-    /// Creates a prober. `timeout` applies to each deployment.
+    /// Creates a prober that opens no sessions. `timeout` applies to each deployment.
     pub fn new(backend: &SharedBackend, timeout: Duration) -> Result<Prober, McpError> {
         let here = Address::Unix(Default::default());
         let prober =
@@ -237,7 +237,7 @@ impl Prober {
             host: host.to_owned(),
             is_local: engine.is_local(),
             timeout,
-            mode: ProbeMode::Handshake,
+            mode: ProbeMode::Sessionless,
             pace: ProbePace::Thorough,
             only: None,
             backend: None,
@@ -398,9 +398,18 @@ impl Prober {
         answer.unwrap_or(false)
     }
 
-    /// The error of a server that has listed its tools, if it refuses a client that calls it `host`.
-    pub async fn refusal_of_host(&self, listing: &ToolListing, host: &str) -> Option<McpError> {
-        let mut session = McpSession::new(&listing.endpoint.with_host(host));
+    /// The address that has answered that it needs a session.
+    pub fn sessionless_endpoint(&self, error: &ProbeError) -> Option<McpEndpoint> {
+        let ProbeError::AllFailed(tried) = error else { return None };
+        let found = tried
+            .iter()
+            .find(|one| matches!(one.error, McpError::NeedsSession | McpError::UnopenedStream))?;
+        Some(McpEndpoint::sessionless(&self.http, Url::parse(&found.url).ok()?))
+    }
+
+    /// The error of a server that has answered, if it refuses a client that calls it `host`.
+    pub async fn refusal_of_host(&self, endpoint: &McpEndpoint, host: &str) -> Option<McpError> {
+        let mut session = McpSession::new(&endpoint.with_host(host));
         let listed = tokio::time::timeout(self.timeout, session.list()).await;
         session.close().await;
         listed.ok()?.err().filter(McpError::is_refused_host)

@@ -6,7 +6,8 @@
 //! * If a URL refuses streamable HTTP, the client tries the old SSE transport there.
 //! * If a server refuses the `Host` header, the client retries with `localhost`.
 //! * A listing always closes its MCP session, even after an error.
-//! * A [`ProbeMode::Sessionless`] listing sends no handshake, and never uses or closes a session that the server names.
+//! * A [`ProbeMode::Sessionless`] listing never uses or closes a session that the server names. Every message passes
+//!   `McpSession::post`, which refuses a handshake and a stream in that mode.
 
 mod answer_stream;
 mod call_headers;
@@ -19,7 +20,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use reqwest::header::{ACCEPT, CONTENT_TYPE, HOST, HeaderMap, HeaderName, HeaderValue};
+use reqwest::header::{ACCEPT, CONTENT_TYPE, HOST, HeaderMap, HeaderName, HeaderValue, WWW_AUTHENTICATE};
 use reqwest::{Client, Response, StatusCode, Url};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -83,9 +84,9 @@ const INTERNAL_ERROR: i64 = -32603;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ProbeMode {
     /// Open a session, like a client. A server that has only one session takes it from its client.
-    #[default]
     Handshake,
-    /// Open none. Only a stateless server then lists its tools.
+    /// Open no session and no stream. Only a stateless server then lists its tools.
+    #[default]
     Sessionless,
 }
 
@@ -208,6 +209,19 @@ impl McpEndpoint {
             Err(error) if refusal.is_wrong_path() && error.shows_a_route() => Err(error),
             Err(_) => listed,
         }
+    }
+
+    /// An endpoint to which no session is opened.
+    pub fn sessionless(client: &Client, url: Url) -> McpEndpoint {
+        McpEndpoint { mode: ProbeMode::Sessionless, ..McpEndpoint::new(Route::Http(client.clone(), url)) }
+    }
+
+    /// The status and the challenge with which the server answers a ping.
+    pub async fn ping(&self) -> Option<(StatusCode, String)> {
+        let ping = json!({ "jsonrpc": "2.0", "id": SESSIONLESS_IDS, "method": "ping" });
+        let response = McpSession::new(self).post(&ping).await.ok()??;
+        let challenge = response.headers().get(WWW_AUTHENTICATE).and_then(|value| value.to_str().ok());
+        Some((response.status(), challenge.unwrap_or_default().to_owned()))
     }
 
     /// The same endpoint for a client that calls the server `host`.
@@ -834,6 +848,18 @@ impl McpSession {
 
     /// Sends a message, and returns its HTTP response, if any. A non-2xx status is an error.
     async fn send(&mut self, message: &Value) -> Result<Option<Response>, McpError> {
+        let response = self.post(message).await?;
+        let Some(response) = response else { return Ok(None) };
+        self.check_status(response).await.map(Some)
+    }
+
+    /// The same with any status.
+    async fn post(&mut self, message: &Value) -> Result<Option<Response>, McpError> {
+        let opens = message["method"] == "initialize" || matches!(self.endpoint.route, Route::OldSse(..));
+        if opens && self.endpoint.mode == ProbeMode::Sessionless {
+            return Err(McpError::NeedsSession);
+        }
+
         let (client, url) = match &self.endpoint.route {
             Route::Http(client, url) => (client.clone(), url.clone()),
             Route::OldSse(client, url) => {
@@ -872,7 +898,7 @@ impl McpSession {
         {
             self.headers.insert(SESSION, session.clone());
         }
-        self.check_status(response).await.map(Some)
+        Ok(Some(response))
     }
 
     /// Opens the stream of the old SSE transport, unless it is open, and returns the URL for messages.

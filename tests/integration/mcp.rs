@@ -451,6 +451,40 @@ fn status_probes_a_server_without_opening_a_session_or_a_stream() {
 }
 
 #[test]
+fn no_command_that_only_looks_opens_a_session_or_a_stream() {
+    let servers: [fn(&RecordedRequest) -> HttpReply; 3] =
+        [strict, |http| old_sse(http, false), |http| old_sse(http, true)];
+    let commands =
+        ["status", "status files --detailed", "list --status", "doctor", "doctor files", "metrics"];
+    for (respond, is_behind_proxy) in
+        servers.into_iter().flat_map(|respond| [(respond, false), (respond, true)])
+    {
+        let server = MockServer::start(respond);
+        let mut files = container("mcp-files", "running");
+        files["Ports"] =
+            json!([{ "IP": "0.0.0.0", "PrivatePort": 8000, "PublicPort": server.port(), "Type": "tcp" }]);
+        if is_behind_proxy {
+            files["Command"] =
+                json!("mcpp proxy --listen 0.0.0.0:8000 --upstream http://0.0.0.0:18000 -- server");
+        }
+        let engine = MockEngine::with_containers(json!([files]), |_| None);
+        let run = |command: &str| {
+            let earlier = server.requests().len();
+            mcpp(command.split(' ')).args(["--host", &engine.host()]).output();
+            let requests = server.requests().split_off(earlier);
+            assert!(!requests.is_empty(), "{command} has not asked the server");
+            requests.iter().any(|one| one.method == "GET" || mcp::request(one)["method"] == "initialize")
+        };
+
+        for command in commands {
+            assert!(!run(command), "{command}");
+        }
+        assert!(run("status --probe") && run("tools files"));
+        assert!(run("doctor files --probe"));
+    }
+}
+
+#[test]
 fn a_web_server_that_refuses_every_post_stays_unverified() {
     for code in [401, 404, 405] {
         let (status, _) = status_of(move |_| HttpReply::status(code));

@@ -66,11 +66,3 @@ pub(super) fn filter_selected(all: Vec<Deployment>, selection: &ResolvedSelectio
     chosen.shared_sort_by(|a, b| (&a.name, a.namespace()).cmp(&(&b.name, b.namespace())));
     chosen
 }
-
-/// Builds a prober if there is a `timeout` for its probes.
-pub(super) fn prober(
-    backend: &SharedBackend,
-    timeout: Option<Duration>,
-) -> Result<Option<Prober>, CommandError> {
-    timeout.map(|timeout| Prober::new(backend, timeout)).transpose().map_err(fail)
-}

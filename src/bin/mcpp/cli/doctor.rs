@@ -31,7 +31,6 @@ use mcpp::containers::probe::Prober;
 use mcpp::containers::select::Selection;
 use mcpp::containers::status_collector::StatusCollector;
 use mcpp::containers::{Deployment, SharedBackend, compose, mcp_detection};
-use mcpp::mcp::client::ProbeMode;
 use mcpp::pipeline::engine::exit_code::{Ending, FinalAccount};
 use mcpp::read::Layouts;
 use mcpp::read::Period;
@@ -56,8 +55,7 @@ Examples:
   mcpp doctor --format json | jq -r '.deployments[] | select(.durations.shown | not) | .deployment'
 
 A signal missing from a log is unknown and never counted as zero. A deployment that received no calls in the period
-also shows no signals. Logs are never modified. A server behind `mcpp proxy` is asked for its tool list, to check
-that a client gets through. That session can break a server that has only one.";
+also shows no signals. Logs are never modified, and without --probe no session is opened.";
 
 const INPUTS_HELP: &str = "Deployments, files, directories or s3://BUCKET/PREFIX; `-` reads standard input. Default: \
                            this folder's Compose project if it has no labels, else all MCP deployments or the likely servers";
@@ -84,6 +82,9 @@ pub struct DoctorArgs {
     /// With --fix, also log the start of each call's arguments, with secrets masked.
     #[arg(long, requires = "fix")]
     pub arguments: bool,
+    /// Open a session to each server, and list its tools. That can break a server that supports only one session.
+    #[arg(long)]
+    pub probe: bool,
     /// Show each server's signals and every alternative fix, instead of one row.
     #[arg(long)]
     pub detailed: bool,
@@ -313,7 +314,8 @@ async fn diagnose_deployments(
     }
     let containers = backend.list().await.map_err(fail)?;
     let installation = installation_for(&engine.choice, backend);
-    let prober = deployments::prober(backend, Some(ProbeSettings::default().timeout))?;
+    let probes = if args.probe { ProbeSettings::with_sessions() } else { ProbeSettings::default() };
+    let prober = probes.to_prober(backend).map_err(fail)?;
     let report = async |(one, since, mut evidence): (Deployment, Nanos, Evidence)| {
         let proxy = relay_of(&one, &containers);
         evidence.relay |= proxy.is_some_and(|proxy| proxy.state.is_active());
@@ -322,12 +324,11 @@ async fn diagnose_deployments(
             || mcp_detection::is_evident(&one)
             || evidence.shows_mcp()
             || mcp_detection::awaits_stdin(&one);
-        let clients = match prober.as_ref().filter(|_| one.state.is_active() && (is_server || is_named)) {
-            Some(prober) => {
-                let proxy = proxy.filter(|proxy| !proxy.is_balancer()).unwrap_or(&one);
-                client_access::check(prober, &one, proxy, evidence.port.filter(|_| evidence.loopback)).await
-            }
-            None => None,
+        let clients = if one.state.is_active() && (is_server || is_named) {
+            let proxy = proxy.filter(|proxy| !proxy.is_balancer()).unwrap_or(&one);
+            client_access::check(&prober, &one, proxy, evidence.port.filter(|_| evidence.loopback)).await
+        } else {
+            None
         };
         let mut report = DoctorReport {
             clients,
@@ -347,8 +348,7 @@ fn server_prober(reports: &[DoctorReport], backend: &SharedBackend) -> Result<Pr
     let servers = reports.iter().filter(|report| report.is_server);
     let targets = servers.map(|report| log_target(&report.deployment.row_id())).collect();
     let servers = Selection { targets, ..Selection::default() }.to_matcher();
-    let probes = ProbeSettings { mode: ProbeMode::Sessionless, ..ProbeSettings::default() };
-    Ok(probes.to_prober(backend).map_err(fail)?.limited_to(Some(servers)))
+    Ok(ProbeSettings::default().to_prober(backend).map_err(fail)?.limited_to(Some(servers)))
 }
 
 async fn add_health(

@@ -175,7 +175,7 @@ async fn serve(args: &MetricsArgs, period: Period, listen: SocketAddr) -> Comman
     }
     let settings = args.input.selection.to_source(&selection.to_targets());
     let source = backend_source(&engine, Some(since), settings);
-    let probes = if args.probe { ProbeSettings::default() } else { ProbeSettings::harmless() };
+    let probes = if args.probe { ProbeSettings::with_sessions() } else { ProbeSettings::harmless() };
     let exporter = Exporter {
         data_dir: args.data_dir.clone(),
         listen,
@@ -206,7 +206,7 @@ async fn show(args: &MetricsArgs, period: Period) -> CommandResult {
     let mut tracker = HealthTracker::read(&engine, &chosen, Thresholds::default(), None)
         .with_data_dir(args.data_dir.as_deref());
     let collector = StatusCollector::start(&backend).await;
-    let probes = if args.probe { ProbeSettings::default() } else { ProbeSettings::harmless_once() };
+    let probes = if args.probe { ProbeSettings::with_sessions() } else { ProbeSettings::harmless_once() };
     let prober = probes.to_prober(&backend).map_err(fail)?;
     let calls = counting::count(args, &engine, period, &chosen, &pipelines).await?;
     let statuses = tracker.assess_once(&collector, chosen, Some(&prober), true).await;

@@ -129,7 +129,7 @@ impl ServerFlags {
         });
         let first = running.first().copied().or(chosen.first());
         let mut one = first.ok_or_else(|| fail(format!("'{name}' is mcpp itself")))?;
-        let prober = Prober::new(&backend, timeout).map_err(fail)?;
+        let prober = Prober::new(&backend, timeout).map_err(fail)?.with_mode(client::ProbeMode::Handshake);
         let mut response = prober.list_tools(one, url).await;
         // If several deployments match, use the first that has a port.
         for other in running.drain(..).skip(1) {

@@ -112,7 +112,7 @@ impl StatusArgs {
             ProbeSettings {
                 timeout: self.probe_timeout,
                 interval: Duration::ZERO,
-                ..ProbeSettings::default()
+                ..ProbeSettings::with_sessions()
             }
         } else if self.watch {
             ProbeSettings::harmless()

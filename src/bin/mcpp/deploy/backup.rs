@@ -289,7 +289,7 @@ impl Deployer {
         // A restore demands no more of a server than it does today.
         let readiness = match one.state.is_active() {
             true if one.is_balancer() => Readiness::Runs,
-            true => match prober.clone().with_mode(ProbeMode::Sessionless).list_tools(one, None).await {
+            true => match prober.list_tools(one, None).await {
                 Ok(_) => Readiness::ListsTools,
                 Err(error) if error.needs_session() => Readiness::ListsTools,
                 Err(error) if error.needs_credentials() => Readiness::AnswersHttp,

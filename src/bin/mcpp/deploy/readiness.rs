@@ -12,6 +12,7 @@ use mcpp::base::config::units::Interval;
 use mcpp::base::wording::count;
 use mcpp::containers::probe::{ProbeError, Prober};
 use mcpp::containers::{Client, ClientError, Deployment};
+use mcpp::mcp::client::ProbeMode;
 use mcpp::mcp::client::{McpError, ToolListing};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -87,6 +88,7 @@ async fn wait_until_serving(
             break format!("{name} {why}");
         }
         let prober = Prober::for_engine(client, probe_timeout)
+            .map(|prober| prober.with_mode(ProbeMode::Handshake))
             .map_err(|error| DeployError::Failed(error.to_string()))?;
         let probed = match spec.readiness {
             Readiness::Runs => Err(ProbeError::NoPort),

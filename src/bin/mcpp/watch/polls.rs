@@ -82,16 +82,21 @@ with_defaults! {
         /// Minimum time between the probes of a server that answers. Each probe adds lines to its log.
         pub interval: Duration = Duration::from_secs(30),
         /// Whether they open sessions.
-        pub mode: ProbeMode = ProbeMode::Handshake,
+        pub mode: ProbeMode,
         /// Whether a check waits for their threshold.
         pub pace: ProbePace,
     }
 }
 
 impl ProbeSettings {
+    /// The probes that `--probe` asks for.
+    pub fn with_sessions() -> ProbeSettings {
+        ProbeSettings { mode: ProbeMode::Handshake, ..ProbeSettings::default() }
+    }
+
     /// The probes that a command sends by default. They open no session, and a poll waits for at most one timeout.
     pub fn harmless() -> ProbeSettings {
-        ProbeSettings { mode: ProbeMode::Sessionless, pace: ProbePace::Quick, ..ProbeSettings::default() }
+        ProbeSettings { pace: ProbePace::Quick, ..ProbeSettings::default() }
     }
 
     /// The same for a command that polls only once, so that it answers promptly.

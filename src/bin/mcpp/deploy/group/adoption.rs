@@ -233,7 +233,6 @@ impl Deployer {
 
         let prober = Prober::for_engine(&self.client, PROBE_TIMEOUT)
             .map_err(|error| DeployError::Failed(error.to_string()))?;
-        let prober = prober.with_mode(ProbeMode::Sessionless);
         for port in candidates {
             let endpoint = format!(":{port}{}", request.path.as_deref().unwrap_or(&path));
             let answer = prober.list_tools(container, Some(&endpoint)).await;

@@ -10,6 +10,7 @@ use mcpp::base::sorting::IntoMap as _;
 use mcpp::base::wording::count;
 use mcpp::containers::Deployment;
 use mcpp::containers::probe::Prober;
+use mcpp::mcp::client::ProbeMode;
 use mcpp::mcp::client::{McpSession, ToolInfo, ToolListing};
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -61,6 +62,7 @@ impl Deployer {
         check: &ToolCheck,
     ) -> Result<Option<ToolListing>, DeployError> {
         let prober = Prober::for_engine(&self.client, PROBE_TIMEOUT)
+            .map(|prober| prober.with_mode(ProbeMode::Handshake))
             .map_err(|error| DeployError::Failed(error.to_string()))?;
         for container in check.live.iter().take(3) {
             match prober.list_tools(container, None).await {

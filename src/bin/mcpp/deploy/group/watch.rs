@@ -19,6 +19,7 @@ use mcpp::containers::group::{GroupState, Role, balancer_name};
 use mcpp::containers::probe::{ProbeError, Prober};
 use mcpp::containers::{ClientError, Deployment};
 use mcpp::mcp::client::McpError;
+use mcpp::mcp::client::ProbeMode;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -65,6 +66,7 @@ impl Deployer {
             return Ok(());
         }
         let prober = Prober::for_engine(&self.client, PROBE_TIMEOUT)
+            .map(|prober| prober.with_mode(ProbeMode::Handshake))
             .map_err(|error| DeployError::Failed(error.to_string()))?;
         let has_route = self.client.address().is_local() && !self_container::has_engine_mark();
         loop {
@@ -73,7 +75,7 @@ impl Deployer {
                     // The probe tries several `Host` headers, and a client only its own.
                     let port = Url::parse(&url).ok().and_then(|url| url.port()).unwrap_or(80);
                     let host = format!("localhost:{port}");
-                    if let Some(refusal) = prober.refusal_of_host(&listing, &host).await {
+                    if let Some(refusal) = prober.refusal_of_host(&listing.endpoint, &host).await {
                         self.reporter.notice(&format!(
                             "the server refuses clients that call it {host}: {refusal}; add that to its allowed hosts"
                         ));

@@ -1,10 +1,10 @@
-//! Checks that a client reaches a server, directly or through its `mcpp proxy`. It lists the tools, and calls none.
+//! Checks that a client reaches a server, directly or through its `mcpp proxy`. It calls no tool.
 
 use mcpp::base::wording::count;
 use mcpp::containers::Deployment;
 use mcpp::containers::listeners;
 use mcpp::containers::probe::{self, ProbeError, Prober};
-use mcpp::mcp::client::{McpError, ProbeMode, ToolListing};
+use mcpp::mcp::client::{McpError, ToolListing};
 
 /// The result of the check, each with a sentence.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub enum ClientAccess {
 /// Checks a server. `proxy` is its own container or the one in front of it, and `logged_port` a port that the server
 /// has logged with the address 127.0.0.1.
 ///
-/// Without `mcpp proxy`, it opens no session, and reports only what keeps clients out.
+/// Without `mcpp proxy`, it reports only what keeps clients out.
 pub async fn check(
     prober: &Prober,
     server: &Deployment,
@@ -28,7 +28,7 @@ pub async fn check(
     logged_port: Option<u16>,
 ) -> Option<ClientAccess> {
     let Some(port) = proxy.proxy_port() else {
-        let listed = prober.clone().with_mode(ProbeMode::Sessionless).list_tools(server, None).await;
+        let listed = prober.list_tools(server, None).await;
         return match listed {
             Ok((_, listing)) => invalid_list(&listing),
             Err(error) => {
@@ -39,25 +39,29 @@ pub async fn check(
 
     let label = server.label(probe::LABEL).and_then(|label| probe::split_endpoint(label).ok());
     let endpoint = format!(":{port}{}", label.map_or("", |(_, path)| path));
-    let listing = match prober.list_tools(proxy, Some(&endpoint)).await {
-        Ok((_, listing)) => listing,
+    let (answered, success) = match prober.list_tools(proxy, Some(&endpoint)).await {
+        Ok((_, listing)) => {
+            if let Some(closed) = invalid_list(&listing) {
+                return Some(closed);
+            }
+            let tools = count(listing.tools.len() as u64, "tool");
+            (listing.endpoint, format!("a client gets through the proxy, and lists {tools}"))
+        }
         Err(error) => {
-            let upstream = proxy.relay_flag("--upstream").and_then(|url| url::Url::parse(url).ok()?.port());
-            let behind = upstream.filter(|_| proxy.id != server.id);
-            let closed = on_loopback(&error, proxy, [port], None)
-                .or_else(|| on_loopback(&error, server, behind, logged_port));
-            return closed.or_else(|| Some(explain(&error, proxy, port)));
+            let Some(answered) = prober.sessionless_endpoint(&error) else {
+                let upstream =
+                    proxy.relay_flag("--upstream").and_then(|url| url::Url::parse(url).ok()?.port());
+                let behind = upstream.filter(|_| proxy.id != server.id);
+                let closed = on_loopback(&error, proxy, [port], None)
+                    .or_else(|| on_loopback(&error, server, behind, logged_port));
+                return closed.or_else(|| Some(explain(&error, proxy, port)));
+            };
+            (answered, "a request gets through the proxy; --probe also opens a session".to_owned())
         }
     };
-    if let Some(closed) = invalid_list(&listing) {
-        return Some(closed);
-    }
 
-    let Some(refusal) = prober.refusal_of_host(&listing, &format!("{}:{port}", proxy.name)).await else {
-        return Some(ClientAccess::Open(format!(
-            "a client gets through the proxy, and lists {}",
-            count(listing.tools.len() as u64, "tool")
-        )));
+    let Some(refusal) = prober.refusal_of_host(&answered, &format!("{}:{port}", proxy.name)).await else {
+        return Some(ClientAccess::Open(success));
     };
     let upstream = proxy.relay_flag("--upstream").unwrap_or_default();
     let remedy = match upstream.replacen("127.0.0.1", "0.0.0.0", 1).replacen("localhost", "0.0.0.0", 1) {

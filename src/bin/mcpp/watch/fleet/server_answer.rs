@@ -1,17 +1,16 @@
 //! Asks a container's port whether an MCP server is behind it, and whether that server could work on another port.
 //!
-//! No request opens a session or calls a tool.
+//! No request opens a session or a stream, or calls a tool.
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use reqwest::StatusCode;
-use reqwest::header::{ACCEPT, HOST, WWW_AUTHENTICATE};
 
 use crate::watch::doctor::compose_override::Obstacle;
 use mcpp::containers::Deployment;
 use mcpp::containers::probe::{self, ProbeError, Prober};
-use mcpp::mcp::client::{self, McpError};
+use mcpp::mcp::client::{self, McpEndpoint, McpError};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -66,16 +65,18 @@ fn is_from_server(error: &McpError) -> bool {
 /// Whether the server at `url` may derive its address from its `port`, and would refuse its clients on another one: it
 /// checks the port in `Host`, or names it in its OAuth challenge.
 pub(super) async fn is_tied_to_port(url: &str, port: u16) -> bool {
-    let Ok(http) = client::client() else { return true };
+    let (Ok(http), Ok(url)) = (client::client(), url::Url::parse(url)) else { return true };
+    // The route of an event stream refuses every POST before it looks at the headers.
+    let messages = url.join("messages/").ok().filter(|_| url.path().ends_with("/sse"));
+    let endpoint = McpEndpoint::sessionless(&http, messages.unwrap_or(url));
     let ask = async |named_port: u16| {
-        // Some servers create a session for any request without an id.
-        let request = http.get(url).header("mcp-session-id", "mcpp-probe").header(ACCEPT, "application/json");
-        request.header(HOST, format!("localhost:{named_port}")).timeout(REQUEST_TIMEOUT).send().await.ok()
+        let named = endpoint.with_host(&format!("localhost:{named_port}"));
+        tokio::time::timeout(REQUEST_TIMEOUT, named.ping()).await.ok()?
     };
-    let (Some(own), Some(other)) = (ask(port).await, ask(port ^ 1).await) else { return false };
-
-    let challenge = other.headers().get(WWW_AUTHENTICATE).and_then(|value| value.to_str().ok());
-    own.status() != other.status() || challenge.is_some_and(|text| text.contains(&format!(":{port}")))
+    let (Some((own, _)), Some((other, challenge))) = (ask(port).await, ask(port ^ 1).await) else {
+        return false;
+    };
+    own != other || challenge.contains(&format!(":{port}"))
 }
 
 #[cfg(test)]
