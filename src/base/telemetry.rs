@@ -76,6 +76,8 @@ pub struct CheckpointCounters {
     pub failing: Counter,
     /// Failed writes.
     pub failures: Counter,
+    /// The latest series of them.
+    pub latest: Mutex<Option<health::Failing>>,
 }
 
 /// The earliest and the latest of some times, in ns since the epoch; `None` without any.

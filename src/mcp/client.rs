@@ -84,9 +84,9 @@ const INTERNAL_ERROR: i64 = -32603;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ProbeMode {
     /// Open a session, like a client. A server that has only one session takes it from its client.
+    #[default]
     Handshake,
     /// Open no session and no stream. Only a stateless server then lists its tools.
-    #[default]
     Sessionless,
 }
 

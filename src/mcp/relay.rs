@@ -44,14 +44,6 @@ pub struct LogOptions {
 /// Why a relay cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum RelayError {
-    /// The log file cannot be opened.
-    #[error("cannot open {}: {cause}; name a writable file with --log", path.display())]
-    LogFile {
-        /// The file.
-        path: PathBuf,
-        /// The system's error.
-        cause: io::Error,
-    },
     /// The proxy's address is unavailable.
     #[error("cannot listen on {address}: {cause}; name a free address with --listen")]
     Listen {

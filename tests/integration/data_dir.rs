@@ -131,6 +131,36 @@ fn dead_letters_are_replayed_and_purged_per_pipeline() {
 }
 
 #[test]
+fn a_last_line_without_its_end_is_no_backlog() {
+    let dir = test_dir();
+    write_file(dir.path(), "app.log", "one\ntwo\nthe last words");
+    let pipeline = "sources: { app: { file: { paths: [app.log] } } }\nsinks: { out: { blackhole: {} } }\n";
+    let process = mcpp(["run", &write_file(dir.path(), "app.yaml", pipeline), "--data-dir=data"])
+        .current_dir(dir.path())
+        .start();
+
+    wait_until("the notice", || {
+        process.stderr().contains("waiting for the line feed of 1 unfinished last line")
+    });
+    assert!(!process.stop().stderr.contains("backlog"));
+}
+
+#[test]
+fn a_full_spool_says_that_reading_is_paused() {
+    let dir = test_dir();
+    let server = MockServer::start(|_| HttpReply::status(503));
+    write_file(dir.path(), "app.log", format!("INFO {}\n", "is paid ".repeat(500)).repeat(4000));
+    let pipeline = serde_json::json!({
+        "sources": { "app": { "file": { "paths": ["app.log"] } } },
+        "sinks": { "out": { "http": { "url": server.url() }, "spool": { "max_size": "4MiB" } } },
+    });
+    let file = write_file(dir.path(), "app.yaml", pipeline.to_string());
+    let process = mcpp(["run", &file, "--data-dir=data"]).current_dir(dir.path()).start();
+
+    wait_until("the notice", || process.stderr().contains("the spool is full, so reading is paused"));
+}
+
+#[test]
 fn first_start_reports_the_backlog_size() {
     let (dir, web) = (test_dir(), MockServer::start(|_| HttpReply::status(503)));
     let line = format!("INFO {}\n", "x".repeat(200));

@@ -89,9 +89,9 @@ fn missing_program_is_named_and_exits_like_a_shell() {
         .assert_code(127)
         .assert_stderr_contains("cannot run ./no-such-server: No such file");
     mcpp(["wrap", "--", "/dev/null"]).output().assert_code(126);
-    mcpp(["wrap", "--log", "/dev/null/x", "--", "cat"])
+    mcpp(["wrap", "--log", "/dev/null/x", "--", "sh", "-c", "exit 7"])
         .output()
-        .assert_code(1)
+        .assert_code(7)
         .assert_stderr_contains("cannot open /dev/null/x");
 }
 

@@ -6,6 +6,7 @@
 //! * A [`Loss`] is in the past, and does not affect readiness.
 
 use std::fmt;
+use std::sync::PoisonError;
 use std::time::{Duration, Instant};
 
 use super::Progress;
@@ -177,6 +178,12 @@ impl Progress {
         if self.branches.get().is_none() {
             let failing = Failing { since: now, reason: "not started yet".to_owned() };
             account.faults.push(Fault::new(Component::Pipeline, Impact::Starting, failing, now));
+        } else if self.checkpoints.failing.get() > 0
+            && let Some(failing) =
+                self.checkpoints.latest.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        {
+            // Events still flow, and are sent again after a restart.
+            account.faults.push(Fault::new(Component::Pipeline, Impact::Partial, failing, now));
         }
         for source in self.sources.all() {
             account.add_source(&source, now);

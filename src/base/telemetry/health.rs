@@ -27,7 +27,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// A part of a pipeline.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Component {
-    /// The pipeline itself, before its parts exist.
+    /// The pipeline itself: before its parts exist, or while it cannot save its state.
     Pipeline,
     /// A source.
     Source {

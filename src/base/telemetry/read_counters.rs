@@ -37,6 +37,8 @@ impl GapCause {
 pub struct ReadCounters {
     /// Unread bytes when the sources started.
     pub backlog: Counter,
+    /// Logs that ended in a line without a line feed then. That line is no part of the backlog.
+    pub unfinished_lines: Counter,
     /// Logs that had a backlog.
     pub backlog_logs: Counter,
     /// Compressed files in the backlog, whose text size is unknown.

@@ -35,9 +35,20 @@ impl Watcher {
         let queue = match &options.file {
             None => stderr.clone(),
             Some(path) => {
-                let opened = LogFile::open(path, ROTATION_SIZE);
-                let mut file = opened.map_err(|cause| RelayError::LogFile { path: path.clone(), cause })?;
-                LogQueue::start(move |block| file.append(block))?
+                // The server must start anyway. The lines may be private, so they do not go to stderr.
+                let opened = LogFile::open(path, ROTATION_SIZE).inspect_err(|cause| {
+                    let text = format!(
+                        "mcpp: cannot open {}: {cause}; calls are not logged until it can\n",
+                        path.display()
+                    );
+                    stderr.push(text.into_bytes().into(), true);
+                });
+                let mut file = opened.ok();
+                let path = path.clone();
+                LogQueue::start(move |block| {
+                    let open = file.take().map_or_else(|| LogFile::open(&path, ROTATION_SIZE), Ok)?;
+                    file.insert(open).append(block)
+                })?
             }
         };
         let table = Mutex::new(CallTable::new(CallLog::start(queue.clone(), options.clone(), transport)));

@@ -4,8 +4,10 @@
 //! therefore fails the run only if it lasts until the end.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use crate::base::telemetry::CheckpointCounters;
+use crate::base::telemetry::health::Failing;
 
 /// The latest error since the last successful checkpoint.
 pub(super) struct SaveFailure {
@@ -26,6 +28,10 @@ impl SaveFailure {
     pub(super) fn report(&self, text: String) {
         let mut error = self.lock();
         self.counters.failures.add(1);
+        let mut latest = self.counters.latest.lock().unwrap_or_else(PoisonError::into_inner);
+        let since =
+            latest.as_ref().filter(|_| error.is_some()).map_or_else(Instant::now, |failing| failing.since);
+        *latest = Some(Failing { since, reason: text.clone() });
         if error.is_none() {
             tracing::error!("{text}");
             self.counters.failing.add(1);

@@ -10,13 +10,10 @@ pub(super) mod json_output;
 pub mod selection;
 pub(super) mod view_selection;
 
-use std::time::Duration;
-
 use clap::ValueEnum;
 
 use super::{CommandError, FAILED, fail};
 use mcpp::base::sorting::SharedSort as _;
-use mcpp::containers::probe::Prober;
 use mcpp::containers::select::{ResolvedSelection, Selection};
 use mcpp::containers::{Deployment, SharedBackend};
 use selection::SelectionFlags;

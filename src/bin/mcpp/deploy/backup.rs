@@ -28,7 +28,6 @@ use mcpp::base::lexer::percent::percent_encode;
 use mcpp::base::sorting::SharedSort as _;
 use mcpp::containers::Deployment;
 use mcpp::containers::probe::Prober;
-use mcpp::mcp::client::ProbeMode;
 use mcpp::pipeline::checkpoint::data_dir::sync_parent_dir;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);

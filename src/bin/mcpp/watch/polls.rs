@@ -82,7 +82,7 @@ with_defaults! {
         /// Minimum time between the probes of a server that answers. Each probe adds lines to its log.
         pub interval: Duration = Duration::from_secs(30),
         /// Whether they open sessions.
-        pub mode: ProbeMode,
+        pub mode: ProbeMode = ProbeMode::Sessionless,
         /// Whether a check waits for their threshold.
         pub pace: ProbePace,
     }

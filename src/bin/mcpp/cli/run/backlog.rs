@@ -75,6 +75,11 @@ impl BacklogReport {
             time_span(nanos(time).max(SECOND))
         };
         let read = self.bytes_read();
+        let unfinished: u64 = self.all.iter().map(|progress| progress.read.unfinished_lines.get()).sum();
+        if read == total && unfinished > 0 {
+            let lines = mcpp::base::wording::count(unfinished, "unfinished last line");
+            print_notice(&format!("waiting for the line feed of {lines}"));
+        }
         if read >= total && unknown == 0 {
             return;
         }
@@ -88,13 +93,20 @@ impl BacklogReport {
         print_notice(&format!("backlog {size} in {inputs}, about {}{hint}", left(read)));
         let line = if std::io::stderr().is_terminal() { progress::show(self.all.clone()) } else { None };
         let (mut reported_at, mut pause) = (Instant::now(), FIRST_INTERVAL);
+        let mut reported = read;
         while self.bytes_read() < total {
             if !wait() {
                 return;
             }
             if line.is_none() && reported_at.elapsed() >= pause {
                 let read = self.bytes_read();
-                print_notice(&format!("{} of {size} read, about {} left", bytes(read), left(read)));
+                let outlook = if read > reported {
+                    format!("about {} left", left(read))
+                } else {
+                    "reading is paused".to_owned()
+                };
+                print_notice(&format!("{} of {size} read, {outlook}", bytes(read)));
+                reported = read;
                 (reported_at, pause) = (Instant::now(), 2 * pause);
             }
         }

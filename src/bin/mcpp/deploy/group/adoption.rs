@@ -17,7 +17,6 @@ use mcpp::base::wording::shell_word;
 use mcpp::containers::compose::files_of;
 use mcpp::containers::probe::{self, Prober};
 use mcpp::containers::{Deployment, EngineProduct};
-use mcpp::mcp::client::ProbeMode;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 

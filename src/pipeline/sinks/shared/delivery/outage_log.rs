@@ -26,6 +26,7 @@ pub(super) struct OutageLog {
     /// Spool size in bytes at the last logged failure.
     spooled: u64,
     disk_error_logged_at: Option<Instant>,
+    full_logged_at: Option<Instant>,
     drops_logged_at: Option<Instant>,
     /// Dropped events that have not been logged yet.
     dropped: u64,
@@ -125,6 +126,17 @@ impl OutageLog {
                 "{name}: the spool is full; {events} events were dropped, the oldest ones not in flight \
                  (when_full: drop_oldest)"
             );
+        }
+    }
+
+    /// Logs that a full spool holds up the sources, rate-limited.
+    pub(super) fn log_full(&mut self, name: &str) {
+        let now = Instant::now();
+        if self.full_logged_at.is_none_or(|logged_at| now >= logged_at + LOG_INTERVAL) {
+            tracing::error!(
+                "{name}: the spool is full, so reading is paused for every sink; repair the destination, or raise `spool.max_size`"
+            );
+            self.full_logged_at = Some(now);
         }
     }
 

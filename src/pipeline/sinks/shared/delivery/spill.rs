@@ -122,7 +122,11 @@ impl DeliveryQueue<'_> {
                     entries.push(entry);
                 }
                 Ok(AppendResult::Full) => {
-                    self.group.iter_mut().for_each(|group| group.is_full = !spool.is_drain_only());
+                    match &mut self.group {
+                        Some(group) => group.is_full = !spool.is_drain_only(),
+                        None if spool.is_drain_only() => {}
+                        None => self.outage_log.log_full(self.context.name),
+                    }
                     break;
                 }
                 Err(error) => {
@@ -178,7 +182,11 @@ impl DeliveryQueue<'_> {
             match spool.append(&batch.chunk, &[(0, frames)], &mut dropped) {
                 Ok(AppendResult::Entry(entry)) => entries.push(entry),
                 Ok(AppendResult::Full) => {
-                    self.group.iter_mut().for_each(|group| group.is_full = !spool.is_drain_only());
+                    match &mut self.group {
+                        Some(group) => group.is_full = !spool.is_drain_only(),
+                        None if spool.is_drain_only() => {}
+                        None => self.outage_log.log_full(self.context.name),
+                    }
                     break;
                 }
                 Err(error) => {

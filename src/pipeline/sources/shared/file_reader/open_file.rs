@@ -40,6 +40,16 @@ pub(super) struct OpenFile {
     pub(super) unwritten: Option<u64>,
 }
 
+/// The length of a file's last line if that has no line feed, up to 4 KiB; otherwise 0.
+pub(super) fn unfinished_len(path: &std::path::Path) -> std::io::Result<u64> {
+    let file = std::fs::File::open(path)?;
+    let size = file.metadata()?.len();
+    let mut end = vec![0; size.min(4 << 10) as usize];
+    let start = size - end.len() as u64;
+    std::os::unix::fs::FileExt::read_exact_at(&file, &mut end, start)?;
+    Ok(memchr::memrchr(b'\n', &end).map_or(0, |at| (end.len() - at - 1) as u64))
+}
+
 /// A file's mtime and ctime.
 pub(super) fn change_times(metadata: &Metadata) -> [Nanos; 2] {
     [(metadata.mtime(), metadata.mtime_nsec()), (metadata.ctime(), metadata.ctime_nsec())]

@@ -900,6 +900,14 @@ impl Tail {
             }
         }
         let read = &cx.sender.progress().read;
+        let newest =
+            self.files.back().map(|pending| &pending.path).or(self.state.open().map(|open| &open.path));
+        if let Some(path) = newest.filter(|_| known > 0 && unknown == 0 && !cx.once)
+            && let Ok(length @ 1..) = super::open_file::unfinished_len(path)
+        {
+            known = known.saturating_sub(length);
+            read.unfinished_lines.add(1);
+        }
         read.backlog.add(known);
         read.backlog_unknown.add(unknown);
         read.backlog_logs.add(u64::from(known + unknown > 0));
