@@ -140,7 +140,7 @@ fn a_last_line_without_its_end_is_no_backlog() {
         .start();
 
     wait_until("the notice", || {
-        process.stderr().contains("waiting for the line feed of 1 unfinished last line")
+        process.stderr_so_far().contains("waiting for the line feed of 1 unfinished last line")
     });
     assert!(!process.stop().stderr.contains("backlog"));
 }
@@ -157,7 +157,7 @@ fn a_full_spool_says_that_reading_is_paused() {
     let file = write_file(dir.path(), "app.yaml", pipeline.to_string());
     let process = mcpp(["run", &file, "--data-dir=data"]).current_dir(dir.path()).start();
 
-    wait_until("the notice", || process.stderr().contains("the spool is full, so reading is paused"));
+    wait_until("the notice", || process.stderr_so_far().contains("the spool is full, so reading is paused"));
 }
 
 #[test]
