@@ -463,16 +463,18 @@ fn no_command_that_only_looks_opens_a_session_or_a_stream() {
         let mut files = container("mcp-files", "running");
         files["Ports"] =
             json!([{ "IP": "0.0.0.0", "PrivatePort": 8000, "PublicPort": server.port(), "Type": "tcp" }]);
-        if is_behind_proxy {
-            files["Command"] =
-                json!("mcpp proxy --listen 0.0.0.0:8000 --upstream http://0.0.0.0:18000 -- server");
-        }
-        let engine = MockEngine::with_containers(json!([files]), |_| None);
+        let proxy = "mcpp proxy --listen 0.0.0.0:8000 --upstream http://0.0.0.0:18000 -- server";
+        let words = Vec::from_iter(if is_behind_proxy { proxy } else { "server" }.split(' '));
+        files["Command"] = json!(words.join(" "));
+        let details = json!({ "State": { "Status": "running" }, "Config": { "Cmd": words } });
+        let engine = MockEngine::with_containers(json!([files]), move |path| {
+            path.starts_with("/containers/mcp-files-id/json").then(|| Reply::Json(200, details.clone()))
+        });
         let run = |command: &str| {
             let earlier = server.requests().len();
-            mcpp(command.split(' ')).args(["--host", &engine.host()]).output();
+            let output = mcpp(command.split(' ')).args(["--host", &engine.host()]).output();
             let requests = server.requests().split_off(earlier);
-            assert!(!requests.is_empty(), "{command} has not asked the server");
+            assert!(!requests.is_empty(), "{command} has not asked the server: {}", output.stderr);
             requests.iter().any(|one| one.method == "GET" || mcp::request(one)["method"] == "initialize")
         };
 
