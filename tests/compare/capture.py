@@ -7,10 +7,10 @@ import struct
 import threading
 from collections import defaultdict
 from collections.abc import Iterator
-from compression import zstd
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 import protobuf
+from compression import zstd
 from differ import Json, Record
 
 
