@@ -130,7 +130,7 @@ pub enum StartError {
     Store(#[from] DataDirError),
     /// The state that a file names belongs to a pipeline with other sources.
     #[error(
-        "the state `{name}` belongs to {owner}; choose another `name:`, or remove {} to take it over",
+        "the state `{name}` belongs to {owner}, which has other sources; choose another `name:`, or remove {} to take it over",
         record.display()
     )]
     NameTaken {

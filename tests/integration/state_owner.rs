@@ -123,14 +123,10 @@ fn a_name_adopts_a_state_unless_another_pipeline_owns_it() {
         new.write_pipeline(Path::new("app.log"), json!({ "name": "mcpp" }));
 
         if owner == FirstOwner::Present {
-            for log in [Path::new("app.log"), &old.folder.join("app.log")] {
-                new.write_pipeline(log, json!({ "name": "mcpp" }));
-                let refused = new.command(&["run", "--once"]).output().assert_code(1);
-                refused.assert_stderr_contains("old/mcpp.yaml; choose another `name:`");
-            }
-            assert!(new.server.requests().is_empty());
+            let refused = new.command(&["run", "--once"]).output().assert_code(1);
+            refused.assert_stderr_contains("old/mcpp.yaml, which has other sources");
 
-            fs::remove_file(old.data.join("mcpp/owner.json")).unwrap();
+            new.write_pipeline(&old.folder.join("app.log"), json!({ "name": "mcpp" }));
         }
         assert!(new.deliver().1.contains(&"INFO a line of old".to_owned()), "{owner:?}");
     }

@@ -3,7 +3,7 @@
 //! * A state records its owner in `owner.json`. That file always gets it back, whatever has changed in it.
 //! * Another file without `name:` gets a state of its own, `STEM-2` and so on. It adopts one of its stem only if the owner
 //!   is gone or unrecorded, and the sources match.
-//! * `name:` chooses a state, and so adopts it. It is refused while another file owns that state and exists.
+//! * `name:` chooses a state, and so adopts it. It is refused only if the owner exists and reads nothing of the same.
 //! * A state that no file has claimed stays as it is.
 
 use std::fs;
@@ -115,7 +115,7 @@ pub fn state_name(dir: &Path, plan: &Plan) -> Result<String, StartError> {
 
 fn check_name(home: &Path, name: &str, claimant: &Owner) -> Result<(), StartError> {
     let Some(owner) = read_owner(home) else { return Ok(()) };
-    if !owner.exists() || owner.is_file(Path::new(&claimant.file)) {
+    if !owner.exists() || owner.is_file(Path::new(&claimant.file)) || claimant.shares_a_source_with(&owner) {
         return Ok(());
     }
     Err(StartError::NameTaken { name: name.to_owned(), owner: owner.file, record: home.join(OWNER_FILE) })

@@ -54,6 +54,11 @@ impl Owner {
     pub fn has_sources_of(&self, other: &Owner) -> bool {
         other.sources.iter().all(|source| self.sources.contains(source))
     }
+
+    /// Whether it has any source of `other`.
+    pub fn shares_a_source_with(&self, other: &Owner) -> bool {
+        other.sources.iter().any(|source| self.sources.contains(source))
+    }
 }
 
 impl PlannedSource {
