@@ -22,6 +22,15 @@ fn run(name: &str, dir: &Path, server: &str) -> Mcpp {
     mcpp(["run", "p.yaml", "--once", "--data-dir=data"]).current_dir(dir)
 }
 
+/// Tests all rows at once, because a job waits half a minute for a failing destination.
+fn for_each_at_once<T: Send>(rows: impl IntoIterator<Item = T>, test: impl Fn(T) + Sync) {
+    std::thread::scope(|scope| {
+        for row in rows {
+            scope.spawn(|| test(row));
+        }
+    });
+}
+
 /// Appends records that are `hours` old.
 fn log(dir: &Path, hours: i64, message: &str, count: usize) {
     let time = (chrono::Utc::now() - chrono::Duration::hours(hours)).to_rfc3339();
@@ -31,7 +40,7 @@ fn log(dir: &Path, hours: i64, message: &str, count: usize) {
 
 #[test]
 fn what_a_service_discards_in_silence_becomes_a_dead_letter_also_after_an_outage() {
-    for name in ["datadog", "victorialogs"] {
+    for_each_at_once(["datadog", "victorialogs"], |name| {
         let (dir, server) = (test_dir(), MockServer::start(|_| HttpReply::status(202)));
         for (hours, message) in [(200, "old"), (1, "kept"), (-50, "early"), (1, &"x ".repeat(300_000))] {
             log(dir.path(), hours, message, 1);
@@ -42,7 +51,7 @@ fn what_a_service_discards_in_silence_becomes_a_dead_letter_also_after_an_outage
         let letters = read_dead_letters(&dir.path().join("data"), name);
         let count = |limit| letters.iter().filter(|letter| letter.to_string().contains(limit)).count();
         assert_eq!(["older_than", "newer_than", "larger_than", "kept"].map(count), [1, 1, 1, 0], "{name}");
-    }
+    });
 }
 
 #[test]
@@ -133,7 +142,7 @@ fn clickhouse_stores_a_resent_event_once() {
 
 #[test]
 fn events_wait_for_a_missing_destination_whatever_it_answers() {
-    for (name, count, status, answer) in [
+    let rows = [
         ("cloudwatch", 1, 400, json!({ "message": "The specified log group does not exist." })),
         ("splunk", 200, 400, json!({ "text": "Incorrect index", "code": 7, "invalid-event-number": 1 })),
         ("splunk", 200, 403, json!({ "text": "Token disabled", "code": 1 })),
@@ -146,7 +155,8 @@ fn events_wait_for_a_missing_destination_whatever_it_answers() {
         ("clickhouse", 200, 404, json!("Code: 60. Table default.mcp_logs does not exist. (UNKNOWN_TABLE)")),
         ("datadog", 2, 400, json!({})),
         ("loki", 200, 400, json!("a reason that no release knows")),
-    ] {
+    ];
+    for_each_at_once(rows, |(name, count, status, answer)| {
         let dir = test_dir();
         log(dir.path(), 0, "no disk", count);
         let send = |server: &MockServer| {
@@ -159,7 +169,7 @@ fn events_wait_for_a_missing_destination_whatever_it_answers() {
         assert_eq!(spooled(&data), count as u64, "{name}");
         send(&MockServer::start(|_| HttpReply::status(200))).assert_code(0);
         assert_eq!((spooled(&data), read_dead_letters(&data, name).len()), (0, 0), "{name}");
-    }
+    });
 }
 
 #[test]
@@ -194,7 +204,7 @@ fn an_index_that_splunk_refuses_pauses_only_its_own_events() {
 
 #[test]
 fn a_plain_line_keeps_the_time_of_its_reading_through_an_outage() {
-    for (name, time) in [("victorialogs", "/timestamp"), ("splunk", "/event/timestamp")] {
+    for_each_at_once([("victorialogs", "/timestamp"), ("splunk", "/event/timestamp")], |(name, time)| {
         let (dir, before) = (test_dir(), chrono::Utc::now());
         append(dir.path().join("shop.log"), "a plain line\n");
         let down = MockServer::start(|_| HttpReply::status(503));
@@ -206,5 +216,5 @@ fn a_plain_line_keeps_the_time_of_its_reading_through_an_outage() {
         let time =
             chrono::DateTime::parse_from_rfc3339(second[0].pointer(time).unwrap().as_str().unwrap()).unwrap();
         assert!(first == second && before <= time && time <= after, "{second:?}");
-    }
+    });
 }

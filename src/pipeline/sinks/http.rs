@@ -19,6 +19,7 @@ use reqwest::{Method as Verb, Url};
 use crate::base::config::{Diags, Settings};
 use crate::base::event::{BoxFuture, Event, Field, FieldDemand, MINUTE, Nanos, Schema, unix_now};
 
+use crate::base::masking::mask_text;
 use crate::base::text::ndjson;
 use crate::base::text::template::Template;
 use crate::pipeline::sinks::shared::delivery::DeliveryOptions;
@@ -26,7 +27,9 @@ use crate::pipeline::sinks::shared::http_client::{
     Compression, ConnectionSettings, EndpointAddress, HttpClient, HttpResponse, RequestBody,
     SHORT_RESPONSE_LIMIT, path_start,
 };
-use crate::pipeline::sinks::shared::network_sink::{NetworkSink, Request, RequestError, SinkResponse};
+use crate::pipeline::sinks::shared::network_sink::{
+    NetworkSink, Request, RequestError, RequestFrame, SinkResponse,
+};
 use crate::pipeline::sinks::shared::shared_parts::PartFields;
 use crate::pipeline::sinks::shared::{AnySink, Chunk, SinkKind};
 
@@ -523,6 +526,12 @@ impl NetworkSink for HttpSink {
                 ..options
             },
         }
+    }
+
+    /// The values of the fields in the URL and the headers, as in `deployment=shop`.
+    fn group_name(&self, group: &str, _frame: &RequestFrame<'_>) -> Option<String> {
+        // The first release's groups are the rendered URL and headers.
+        (!group.is_empty() && !group.contains('\n')).then(|| mask_text(&group.replace('&', " ")))
     }
 
     fn build_body(&self, request: &Request) -> Result<RequestBody, String> {

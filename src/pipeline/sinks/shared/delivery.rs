@@ -60,7 +60,7 @@ use super::network_sink::in_flight::{ChunkPool, Delegated, InFlightBatch, Pendin
 use dead_letter_buffer::PendingLetters;
 use dead_letter_limit::DeadLetterLimit;
 use dispatcher::{Attempt, AttemptResult, Demand, Dispatcher, FailingGroup, GroupKey, Verdict};
-use group_queues::{DeliveryQueues, GroupQueue};
+use group_queues::{DeliveryQueues, GroupQueue, group_label};
 pub use last_retries::LastRetries;
 use lookahead::Lookahead;
 use outage_log::OutageLog;
@@ -423,6 +423,12 @@ impl<'a> DeliveryQueue<'a> {
         self.context.health.requests.add(1);
         if result.is_ok() {
             self.context.health.bytes.add(attempt.request.body().len() as u64);
+        }
+        if let Some(group) = self.group.as_mut().filter(|group| group.error.is_none())
+            && let Some(frame) = attempt.request.iter_frames().next()
+        {
+            let name = self.sink.group_name(attempt.request.group(), &frame);
+            group.name = group_label(self.context.name, name.as_deref());
         }
         let now = Instant::now();
         let result = self.pause_rejected(&attempt.request, result, now);

@@ -33,6 +33,11 @@ const MIN_CONCURRENCY: usize = 4;
 /// Memory limit of each group queue, if there are few.
 const MAX_BUFFERED_BYTES: usize = 1 << 20;
 
+/// How messages name a sink's group. A restored group has no name before its first attempt.
+pub(super) fn group_label(sink: &str, group: Option<&str>) -> String {
+    format!("{sink} ({})", group.unwrap_or("one of its targets"))
+}
+
 /// State specific to a group queue.
 #[derive(Debug)]
 pub(super) struct GroupQueue {
@@ -78,7 +83,7 @@ impl<'a> DeliveryQueues<'a> {
             let Some(key) = name.to_str().and_then(|name| u64::from_str_radix(name, 16).ok()) else {
                 continue;
             };
-            let name = format!("{} (a group that failed before the restart)", queues.main.context.name);
+            let name = group_label(queues.main.context.name, None);
             let mut queue = queues.main.new_group_queue(key, name, None);
             queue.open_spool();
             // If the spool cannot be opened yet, new events must still queue after the spooled ones.
@@ -162,8 +167,7 @@ impl<'a> DeliveryQueues<'a> {
     /// Transfers batches and acks between queues, and removes the queues of recovered groups.
     fn exchange(&mut self) {
         for FailingGroup { key, name, reason, retry_at } in std::mem::take(&mut self.main.separated) {
-            let name = name.as_deref().unwrap_or("one group of its events");
-            let name = format!("{} ({name})", self.main.context.name);
+            let name = group_label(self.main.context.name, name.as_deref());
             let mut queue = self.main.new_group_queue(key, name, Some(retry_at));
             queue.report_failure(&reason);
             self.groups.insert(key, queue);

@@ -7,11 +7,9 @@ use tokio::time::Instant;
 
 use super::DeliveryQueue;
 
-/// At the end of the input, retries continue for this long after the last success, because an import may have no next run.
+/// At the end of the input, retries continue for this long after the last success or the queue's start, because an import may
+/// have no next run.
 const RETRY_WINDOW: Duration = Duration::from_secs(30);
-
-/// They also continue for this long after a queue's start, because a job's first request may meet a brief outage.
-const FIRST_RETRY_WINDOW: Duration = Duration::from_secs(5);
 
 /// How long retries continue after the last success at a stop.
 const STOP_RETRY_WINDOW: Duration = Duration::from_secs(2);
@@ -70,7 +68,7 @@ impl<'a> DeliveryQueue<'a> {
             }
             Some(LastRetries::One) => self.has_tried_closing && since_success >= STOP_RETRY_WINDOW,
             None if self.context.stopping.load(Ordering::Relaxed) => true,
-            None => since_success >= RETRY_WINDOW && self.opened_at.elapsed() >= FIRST_RETRY_WINDOW,
+            None => since_success.min(self.opened_at.elapsed()) >= RETRY_WINDOW,
         }
     }
 }

@@ -102,6 +102,22 @@ fn a_destination_that_vanishes_and_returns_gets_all_events_in_order() {
 }
 
 #[test]
+fn an_input_waits_half_a_minute_for_a_destination_that_has_never_worked() {
+    for (outage, ended) in [(24, Delivered::All), (40, Delivered::Spooled(1))] {
+        let first_attempt = std::sync::OnceLock::new();
+        let remote = ScriptedSink::new(move |_, _| {
+            match first_attempt.get_or_init(Instant::now).elapsed().as_secs() {
+                seconds if seconds < outage => Err(throttled()),
+                _ => Ok(SinkResponse::AllStored),
+            }
+        });
+        let dir = tempfile::tempdir().unwrap();
+
+        assert_eq!(import(&remote, &fast_options(), Some(dir.path()), &["a:one".to_owned()]).ended, ended);
+    }
+}
+
+#[test]
 fn an_input_ends_although_all_of_it_is_refused() {
     for groups in [Grouping::None, Grouping::Requests] {
         let remote = refusing(&["bad"], groups);
