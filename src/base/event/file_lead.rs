@@ -25,6 +25,11 @@ impl FileLead {
         FileLead { created: crc32c::crc32c(&created.to_le_bytes()), bytes: 0, checksum: 0 }
     }
 
+    /// The lead of the same file's first record.
+    pub fn at_start(self) -> FileLead {
+        FileLead { bytes: 0, checksum: 0, ..self }
+    }
+
     /// The length of the text that it covers.
     pub fn text_len(self) -> usize {
         self.bytes as usize

@@ -11,6 +11,7 @@
 //!
 //! Files are named after the pipeline: `NAME.checkpoint`, `NAME.cuts`, `NAME.lock`.
 
+use std::collections::HashMap;
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io::{self, BufWriter, Read as _, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
@@ -162,7 +163,7 @@ impl DataDir {
         let needed = |entry: &JournalEntry| is_needed(&saved, entry);
         let (entries, stale): (Vec<JournalEntry>, Vec<JournalEntry>) = all.into_iter().partition(needed);
         for JournalEntry { partition, cut } in &entries {
-            saved.partitions.entry(partition.clone()).or_default().cuts.push(*cut);
+            saved.partitions.entry(partition.clone()).or_default().cuts.push(cut.clone());
         }
         // A killed run may have left entries that it did not sync.
         if !entries.is_empty() {
@@ -206,12 +207,28 @@ impl DataDir {
         Ok(())
     }
 
+    /// Like [`DataDir::write`], for a checkpoint in which partitions have new keys. `new_keys` maps the old ones to them.
+    pub fn write_renamed(
+        &mut self,
+        saved: &Checkpoint,
+        new_keys: &HashMap<String, String>,
+    ) -> Result<(), DataDirError> {
+        for entry in &mut self.entries {
+            if let Some(key) = new_keys.get(&entry.partition) {
+                entry.partition.clone_from(key);
+            }
+        }
+        self.write(saved)?;
+        self.compact_journal().map_err(|cause| io_error(&self.journal_path, cause))
+    }
+
     /// Appends a partition's flush records. They are durable after [`DataDir::sync_journal`] or the next checkpoint.
     pub fn append_flushes(&mut self, partition: &str, flushes: &[FlushRecord]) -> Result<(), DataDirError> {
         let mut lines = Vec::new();
         let first = self.entries.len();
-        self.entries
-            .extend(flushes.iter().map(|cut| JournalEntry { partition: partition.to_owned(), cut: *cut }));
+        self.entries.extend(
+            flushes.iter().map(|cut| JournalEntry { partition: partition.to_owned(), cut: cut.clone() }),
+        );
         for entry in &self.entries[first..] {
             serde_json::to_writer(&mut lines, entry)
                 .map_err(|cause| io_error(&self.journal_path, cause.into()))?;

@@ -48,8 +48,8 @@ pub struct ResumePoint {
 /// Records a flush that the input bytes did not trigger: its position, time and reason.
 ///
 /// Sinks may have seen the flushed events, so a replay must repeat the flush to produce the same events. A record
-/// without a reason flushes nothing, and only keeps `processed_at`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+/// without a reason flushes nothing, and only keeps `processed_at` or `file_start`.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct FlushRecord {
     /// Number within the partition, from 1.
     pub number: u64,
@@ -63,6 +63,9 @@ pub struct FlushRecord {
     /// [`Batch::processed_at`](crate::base::event::Batch::processed_at) of the flush and of the records since the previous one.
     #[serde(default)]
     pub processed_at: Option<i64>,
+    /// If the batch is the first of a log's next file: the position after it, which has the seed of that file's ids.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub file_start: Option<serde_json::Value>,
 }
 
 /// The ack tracker of one partition.

@@ -7,7 +7,7 @@
 //!   becomes a dead letter.
 //! * A lane has no timer; sources trigger time-based flushes with control messages. A flush that emits events is
 //!   journalled before they leave the lane, and is repeated in a replay. So is the time of a batch, if a sink gives it
-//!   to events without one.
+//!   to events without one, and the start of a log's next file, whose ids a later rotation would otherwise change.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -161,13 +161,9 @@ impl Lane {
         }
         let bytes = text.buf().len() as u64;
         // Until a position in it is saved, a rotated file is found only by a recognised name.
-        let starts_next_file = state.partition.identity == Identity::File
-            && incoming.offset == 0
-            && bytes > 0
-            && state.stages.seq > 0;
+        let starts_next_file = incoming.starts_next_file;
         if starts_next_file {
-            // The previous file's new partition names this file, and may belong to another lane.
-            self.shared.save_start_positions();
+            state.file_start = state.stages.to_replay.is_empty().then(|| incoming.position.clone());
         }
         let lease = text.lease();
         let (snapshot, watermark) = (state.stages.snapshot(), state.watermark);
@@ -322,11 +318,12 @@ impl Lane {
     /// Replays the flushes that followed the last record, without journalling them again.
     fn replay_flushes(&mut self, state: &mut PartitionState, input: BatchInput, counts: &mut BatchCounts) {
         let flushed = state.flushed;
-        while let Some(&flush) = state.stages.to_replay.front().filter(|flush| flush.seq <= state.stages.seq)
+        while let Some(&FlushRecord { number, seq, now, reason, .. }) = state.stages.to_replay.front()
+            && seq <= state.stages.seq
         {
-            state.stages.last_flush = flush.number;
-            if flush.reason.is_some() {
-                let replayed = BatchInput { read_at: flush.now, flush: flush.reason, arrived_at: 0, ..input };
+            state.stages.last_flush = number;
+            if reason.is_some() {
+                let replayed = BatchInput { read_at: now, flush: reason, arrived_at: 0, ..input };
                 self.run_batch(state, Text::default(), replayed);
                 counts.add(&self.batch.counts);
             }
@@ -481,15 +478,21 @@ impl Lane {
         let reason = std::mem::take(&mut state.flushed).then(|| input.flush.unwrap_or(FlushReason::Idle));
         // While records remain to be replayed, the journal has the time already.
         let has_new_time = || state.stages.to_replay.is_empty() && self.uses_processed_at();
-        if state.checkpointed && (reason.is_some() || has_new_time()) {
+        let needs_sync = state.checkpointed && (reason.is_some() || has_new_time());
+        let file_start = state.file_start.take().filter(|_| state.checkpointed);
+        if needs_sync || file_start.is_some() {
             state.max_flush += 1;
             state.stages.last_flush = state.max_flush;
             // Any flushes still to be replayed are either already passed or unreachable.
             state.stages.to_replay.clear();
             let (number, seq, processed_at) =
                 (state.max_flush, state.stages.seq, Some(self.batch.processed_at));
-            let flush = FlushRecord { number, seq, now: input.read_at, reason, processed_at };
+            let file_start = file_start.map(|position| position.to_json());
+            let flush = FlushRecord { number, seq, now: input.read_at, reason, processed_at, file_start };
             shared.journal_flushes(&state.partition.key, &[flush]);
+        }
+        // A file's start survives a kill without a sync, and many logs may be rotated at once.
+        if needs_sync {
             self.group.get_or_insert_default();
         }
         let tracker = state.tracker.clone().unwrap_or_else(|| AckTracker::new(self.outputs.len()));

@@ -62,6 +62,8 @@ pub(super) struct PartitionState {
     pub(super) needs_resume_point: bool,
     /// A flush in the current batch emitted events.
     pub(super) flushed: bool,
+    /// Set if the current batch begins a file that the journal does not have yet.
+    pub(super) file_start: Option<Position>,
     pub(super) ended: bool,
     /// The source has closed the partition.
     pub(super) closed: bool,
@@ -224,7 +226,7 @@ impl PartitionState {
             .unwrap_or_default();
         let mut position = saved.map(|s| s.position.clone());
         let to_replay: VecDeque<FlushRecord> =
-            saved.map(|s| s.cuts.iter().copied().collect()).unwrap_or_default();
+            saved.map(|s| s.cuts.iter().cloned().collect()).unwrap_or_default();
         let last_flush = saved.map_or(0, |s| s.cut);
         let max_flush = to_replay.iter().fold(last_flush, |highest, cut| highest.max(cut.number));
         let restored = PartitionStages { seq: opened.seq, last_flush, to_replay, decoder, states };
@@ -292,6 +294,7 @@ impl PartitionState {
             checkpointed,
             needs_resume_point: false,
             flushed: false,
+            file_start: None,
             ended: false,
             closed: false,
             commits_externally: batch.committed_offset.is_some(),
@@ -344,6 +347,7 @@ impl PartitionState {
     /// has seen.
     pub(super) fn skip_gap(&mut self, shared: &EngineState) {
         self.stages.to_replay.clear();
+        self.stages.last_flush = self.max_flush;
         self.stages.seq =
             self.branches.iter().map(|branch| branch.replay_filter.seq()).fold(self.stages.seq, u64::max);
         // Sent but unacked events may have used these numbers.

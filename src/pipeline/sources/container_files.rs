@@ -440,6 +440,10 @@ impl PathsProvider for ContainerLogs {
         self.source.paths.matches_path(path)
     }
 
+    fn names_folder(&self, dir: &Path) -> bool {
+        self.source.paths.names_folder(dir)
+    }
+
     fn describe(&mut self, path: &Path, _backlog: Vec<PathBuf>) -> Option<FileTarget> {
         let info = metadata::from_path(path);
         if self_container::is_own(&info.key) {

@@ -238,6 +238,10 @@ impl PathsProvider for GlobPaths {
         (self.paths.matches_path(path) || files.names.contains_key(path)) && !files.replaced.contains(path)
     }
 
+    fn names_folder(&self, dir: &Path) -> bool {
+        self.paths.names_folder(dir)
+    }
+
     fn describe(&mut self, path: &Path, backlog: Vec<PathBuf>) -> Option<FileTarget> {
         let stem = path.file_stem().map(|stem| stem.to_string_lossy().into_owned()).unwrap_or_default();
         let named = template_of(&stem).is_some().then_some(stem);

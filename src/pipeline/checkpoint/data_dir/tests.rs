@@ -8,6 +8,7 @@ fn flush_record(number: u64) -> FlushRecord {
         now: 7,
         reason: Some(crate::base::event::FlushReason::Idle),
         processed_at: None,
+        file_start: None,
     }
 }
 

@@ -285,6 +285,11 @@ impl PathPatterns {
             && !is_sink_metadata(path)
     }
 
+    /// Whether an include pattern starts with this directory.
+    pub(crate) fn names_folder(&self, dir: &Path) -> bool {
+        self.include.iter().any(|pattern| Path::new(pattern).starts_with(dir))
+    }
+
     /// The include patterns, joined to the pipeline's folder.
     pub(crate) fn included(&self) -> &[String] {
         &self.include

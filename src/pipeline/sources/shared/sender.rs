@@ -98,6 +98,8 @@ pub struct SourceBatch {
     pub offset: u64,
     /// See [`Batch::lead`](crate::base::event::Batch::lead).
     pub lead: Option<FileLead>,
+    /// The bytes are the first of a file that the partition's start position does not identify.
+    pub starts_next_file: bool,
     /// Wall-clock time of the read.
     pub read_at: Nanos,
     /// Where to resume after these bytes.
@@ -116,6 +118,14 @@ pub struct SourceBatch {
     pub caught_up: bool,
     /// Feedback to the source.
     pub ticket: LaneTicket,
+}
+
+/// Where a batch's bytes are in their file. [`SourceBatch`] explains the fields.
+pub(crate) struct FilePlace {
+    pub(crate) seed: u128,
+    pub(crate) offset: u64,
+    pub(crate) lead: Option<FileLead>,
+    pub(crate) starts_next_file: bool,
 }
 
 /// The initial state of a partition.
@@ -692,18 +702,16 @@ impl PartitionSender {
     }
 
     /// Like [`PartitionSender::send`], for the bytes of a file.
-    pub fn send_from_file(
+    pub(crate) fn send_from_file(
         &mut self,
         permit: BufferPermit,
-        seed: u128,
-        offset: u64,
-        lead: Option<FileLead>,
+        FilePlace { seed, offset, lead, starts_next_file }: FilePlace,
         read_at: Nanos,
         position: Position,
     ) -> bool {
         let buffer = permit.into_buffer();
         let batch = self.empty_batch(read_at, position);
-        self.deliver(SourceBatch { buffer, seed, offset, lead, ..batch })
+        self.deliver(SourceBatch { buffer, seed, offset, lead, starts_next_file, ..batch })
     }
 
     /// Sends bytes that cannot be replayed. `notifier` fires once every branch has acknowledged them.
@@ -767,6 +775,7 @@ impl PartitionSender {
             seed: 0,
             offset: 0,
             lead: None,
+            starts_next_file: false,
             read_at,
             position: position.into(),
             end: None,

@@ -24,7 +24,7 @@ use crate::pipeline::sources::shared::decode::{Framing, StreamPositions, hex_see
 use crate::pipeline::sources::shared::sender::Position;
 
 /// Identifies a file by device, inode and, because inodes are reused, creation time (0 if the file system has none).
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct FileId {
     pub(super) dev: u64,
     pub(super) inode: u64,
@@ -104,6 +104,9 @@ pub(crate) struct FilePosition {
     pub(super) before: Fingerprint,
     /// File size at the last poll.
     pub(super) size: u64,
+    /// The file's modification time just after the read; 0 if unknown.
+    #[serde(default)]
+    pub(super) modified: Nanos,
     /// Seed of the record ids, saved as 32 hexadecimal digits.
     #[serde(with = "hex_seed")]
     pub(super) seed: u128,
@@ -116,7 +119,7 @@ pub(crate) struct FilePosition {
     /// The line at `offset` was truncated; skip the rest of it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) skipping: bool,
-    /// The writer had exited and the file was fully read.
+    /// The file was fully read, and its container had exited, or else it had left its path.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) ended: bool,
     /// Wall-clock time of the read.
@@ -125,9 +128,6 @@ pub(crate) struct FilePosition {
     /// reads up to that offset.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) begun: Option<u64>,
-    /// For a pinned file: the file that the parent partition read next.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) successor: Option<Box<FileId>>,
     /// Data from this offset on belongs to another partition: that of the renamed file, or of an export's next part.
     #[serde(skip)]
     pub(super) until: Option<u64>,
@@ -147,6 +147,7 @@ impl FilePosition {
             offset: 0,
             before: Fingerprint::default(),
             size: 0,
+            modified: 0,
             seed: 0,
             generation: 0,
             lead: None,
@@ -155,7 +156,6 @@ impl FilePosition {
             ended: false,
             at: 0,
             begun: None,
-            successor: None,
             until: None,
             streams: None,
         }
@@ -189,6 +189,11 @@ impl FilePosition {
         Position::new(move || position.to_json())
     }
 
+    /// Whether the file had no complete line, so that no content identifies it.
+    pub(super) fn is_before_text(&self) -> bool {
+        self.offset == 0 && self.fingerprint.is_empty()
+    }
+
     /// Whether the lead and the bytes just before the offset are unchanged. Not checked for encoded files.
     pub(super) fn preceding_bytes_match(&self, file: &mut TextFile) -> io::Result<bool> {
         if file.needs_decoding() {
@@ -212,11 +217,12 @@ impl FilePosition {
         Ok(Fingerprint::from_head(&text) == self.before)
     }
 
-    /// Whether the content read so far, starting with `head`, could also start another log (a banner, a header row).
+    /// Whether the content known so far, starting with `head`, could also start another log (a banner, a header row).
     /// Content that is long or contains a timestamp counts as unique.
     pub(super) fn is_ambiguous(&self, head: &[u8]) -> bool {
-        let read = usize::try_from(self.offset).unwrap_or(usize::MAX).min(head.len());
-        self.offset <= FINGERPRINT_LEN as u64 && !has_time(&head[..read])
+        let read = usize::try_from(self.offset).unwrap_or(usize::MAX);
+        let known = read.max(self.fingerprint.len()).min(head.len());
+        self.offset <= FINGERPRINT_LEN as u64 && !has_time(&head[..known])
     }
 
     /// Whether a plain file contains the content read up to the offset.
@@ -291,6 +297,7 @@ mod tests {
             offset: 7,
             before: Fingerprint::from_tail(b"hello w"),
             size: 9,
+            modified: 4,
             seed: 0xffee,
             generation: 2,
             lead: Some(FileLead::new(4)),
@@ -299,7 +306,6 @@ mod tests {
             ended: true,
             at: 5,
             begun: Some(3),
-            successor: Some(Box::new(FileId { dev: 1, inode: 2, created: 3 })),
             until: None,
             streams: Some(Box::default()),
         };

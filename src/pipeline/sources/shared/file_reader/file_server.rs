@@ -17,6 +17,7 @@ use tokio::sync::watch;
 use super::clock::SystemClock;
 use super::descriptors::DescriptorLimits;
 use super::file_events::{DirWatcher, WakeReason, Waker};
+use super::file_position::FilePosition;
 use super::file_target::{FileTarget, ReadOptions};
 use super::replaced_mounts::ReplacedMount;
 use super::tail::{ReadStep, Tail, TailContext, read_parts};
@@ -25,10 +26,12 @@ use crate::base::event::FlushReason;
 use crate::base::telemetry::account::Impact;
 use crate::base::telemetry::health::SourceHealth;
 use crate::pipeline::sources::shared::last_read::LastRead;
-use crate::pipeline::sources::shared::{RunMode, Shutdown, SourceError, SourceSender};
+use crate::pipeline::sources::shared::sender::Position;
+use crate::pipeline::sources::shared::{PartitionSender, RunMode, Shutdown, SourceError, SourceSender};
 use discovery::Discovery;
 use poll_schedule::PollSchedule;
 
+mod absent_folders;
 mod discovery;
 mod last_pass;
 mod poll_schedule;
@@ -70,9 +73,6 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of renamed files kept open alongside their successors.
 const MAX_RENAMED_FILES: usize = 64;
 
-/// With more files, empty ones get no position unless the backlog is skipped, because each slows the start.
-const MAX_EMPTY_POSITIONS: usize = 1024;
-
 /// Consecutive steps a partition gets when descriptors are scarce: enough to open, read and close a file.
 const BURST_STEPS: usize = 8;
 
@@ -101,6 +101,11 @@ pub(crate) trait PathsProvider: Send {
 
     /// Whether `path` would be listed if it existed.
     fn matches_path(&self, path: &Path) -> bool;
+
+    /// Whether a pattern names this directory without a wildcard.
+    fn names_folder(&self, _dir: &Path) -> bool {
+        false
+    }
 
     /// Describes a path, or returns `None` to skip it. `backlog` holds its rotated files among the listed paths.
     fn describe(&mut self, path: &Path, backlog: Vec<PathBuf>) -> Option<FileTarget>;
@@ -166,21 +171,19 @@ pub(super) fn serve(
         limits: DescriptorLimits::from_rlimit(),
         next_to_park: 0,
         discovery: Discovery::default(),
+        absent_folders: HashMap::new(),
         rest: Rest::default(),
     };
     server.start(cx, from_now);
     server.check_mounts(cx);
     cx.first_logs.set(server.tails.len());
-    let saves_empty = !cx.once && (from_now || server.tails.len() <= MAX_EMPTY_POSITIONS);
     let (mut empty, mut parts) = (Vec::new(), Vec::new());
     for (at, slot) in server.tails.iter_mut().enumerate() {
         if server.last_read.is_over(&shutdown) {
             break;
         }
         slot.tail.prepare(cx);
-        if saves_empty {
-            empty.extend(slot.tail.save_start_position(cx));
-        }
+        empty.extend(slot.tail.save_start_position(cx));
         slot.tail.count_backlog(cx);
         if let Some(own) = slot.tail.split_export(cx) {
             parts.extend(own);
@@ -192,10 +195,7 @@ pub(super) fn serve(
     }
     sender.ready();
     // `ready` has saved their start positions.
-    for (mut partition, start) in empty {
-        server.wait_for_lanes(cx);
-        partition.send_marker(cx.clock.unix_now(), start, FlushReason::Idle);
-    }
+    server.close_empty_partitions(empty, cx);
     if cx.once && server.tails.is_empty() && !server.is_stopping() {
         return Err(SourceError::Nothing(format!("no file matches {description}")));
     }
@@ -207,6 +207,7 @@ pub(super) fn serve(
         server.report_unread(cx);
     }
     server.report_unseen(cx);
+    server.save_empty_logs(cx);
     server.save_renamed(cx);
     server.save_copies(cx);
     dir_index::clear_cache();
@@ -243,6 +244,8 @@ struct FileServer {
     /// Index of the next tail to park when a descriptor is needed.
     next_to_park: usize,
     discovery: Discovery,
+    /// A saved position for each folder whose logs may return.
+    absent_folders: HashMap<PathBuf, FilePosition>,
     rest: Rest,
 }
 
@@ -416,6 +419,21 @@ impl FileServer {
             if self.provider.has_new() {
                 self.scan(cx, false);
             }
+        }
+    }
+
+    /// Saves a position for each new log that is still empty. It may be filled and rotated while mcpp is stopped.
+    fn save_empty_logs(&mut self, cx: &TailContext<'_>) {
+        let logs = self.tails.iter_mut().filter(|slot| slot.tail.target.container.is_none());
+        let empty = logs.filter_map(|slot| slot.tail.save_start_position(cx)).collect();
+        self.close_empty_partitions(empty, cx);
+    }
+
+    /// Closes the partitions of [`Tail::save_start_position`]. The first marker makes a lane save all of them.
+    fn close_empty_partitions(&self, empty: Vec<(PartitionSender, Position)>, cx: &TailContext<'_>) {
+        for (mut partition, start) in empty {
+            self.wait_for_lanes(cx);
+            partition.send_marker(cx.clock.unix_now(), start, FlushReason::Idle);
         }
     }
 
@@ -676,6 +694,7 @@ impl FileServer {
         }
         self.discover(cx);
         self.report_unseen(cx);
+        self.save_empty_logs(cx);
         for at in 0..self.tails.len() {
             if self.tails[at].is_paused != self.provider.is_deselected(&self.tails[at].tail.target.path) {
                 self.wake(at);

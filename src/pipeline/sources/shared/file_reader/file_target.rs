@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
 
 use super::file_position::{FileId, FilePosition, file_seed};
-use super::gaps::{Gap, GapReport};
+use super::gaps::{Gap, GapReport, Suspicion};
 use super::open_file::SNIFF_BYTES;
 use super::resume::{self, PendingFile};
 use super::run_boundaries::RunBoundaries;
@@ -139,10 +139,10 @@ impl FileTarget {
         Ok(Some(FileLead::new(FileId::from_metadata(&*file.metadata()?).created)))
     }
 
-    /// Logs that a file, which was read as far as is known, has lost its text. `change` says how.
-    pub(super) fn report_suspected_gap(&self, change: &str, progress: &Progress) {
+    /// Logs that a file, which was read as far as is known, may have had more text.
+    pub(super) fn report_suspected_gap(&self, suspicion: Suspicion, progress: &Progress) {
         progress.read.record_gap(GapCause::SuspectedRotation, &self.name);
-        tracing::warn!(partition = %self.name, "the file was {change}; lines written just before may be missing");
+        tracing::warn!(partition = %self.name, "possible gap: {}", suspicion.describe());
     }
 
     /// Logs a gap at `offset` and sends it to the gap channel.

@@ -30,6 +30,41 @@ pub(crate) struct GapReport {
     pub(crate) gap: Gap,
 }
 
+/// A change that may have removed unread lines from a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Suspicion {
+    Emptied,
+    Replaced,
+    Removed,
+    /// Later files exist, but the rotated file that was read last does not.
+    RotatedAway,
+    /// It has the same text again, which is too long to be read again on suspicion.
+    Rewritten,
+}
+
+impl Suspicion {
+    /// What has happened, and what follows from it.
+    pub(super) fn describe(self) -> &'static str {
+        match self {
+            Suspicion::Emptied => {
+                "the file was emptied or edited, so lines written just before may be missing; changed text is read again from its start"
+            }
+            Suspicion::Replaced => {
+                "the file was replaced or edited, so its last lines may be missing; the new file is read from its start"
+            }
+            Suspicion::Removed => {
+                "the file was deleted or moved while it was not open, so its last lines may be missing"
+            }
+            Suspicion::RotatedAway => {
+                "a rotated file is gone, so its lines may be missing; keep more rotated files"
+            }
+            Suspicion::Rewritten => {
+                "the file was written again with the same text, so lines may be missing; write a time into each line"
+            }
+        }
+    }
+}
+
 /// Size and time range of missing data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Gap {
@@ -65,7 +100,7 @@ impl Gap {
             after = time(self.after),
             before = time(self.before),
             gaps = read.gaps.get(),
-            "text was rotated away before it could be read"
+            "gap: text was rotated away before it could be read"
         );
     }
 

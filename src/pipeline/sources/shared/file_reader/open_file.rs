@@ -24,6 +24,8 @@ pub(super) struct OpenFile {
     pub(super) position: FilePosition,
     /// Path at which the file was found.
     pub(super) path: PathBuf,
+    /// Wall-clock time of the opening.
+    pub(super) opened_at: Nanos,
     /// Length of the incomplete line at EOF.
     pub(super) partial_len: usize,
     /// Minimum size of the next read, to get a complete line.
@@ -35,6 +37,8 @@ pub(super) struct OpenFile {
     /// The mtime and ctime at the last content check, if they were old enough to be reliable. While they match, the
     /// content is unchanged.
     pub(super) verified_times: Option<[Nanos; 2]>,
+    /// The mtime just before the last content check. A later one may belong to other content.
+    pub(super) checked_modified: Nanos,
     /// Set if the content ends in zeros that may be overwritten without a size change. The zeros extend at least to
     /// this offset.
     pub(super) unwritten: Option<u64>,
@@ -58,7 +62,13 @@ pub(super) fn change_times(metadata: &Metadata) -> [Nanos; 2] {
 
 impl OpenFile {
     /// Starts reading at `position`, which counts as identified if it has a fingerprint.
-    pub(super) fn new(file: TextFile, id: FileId, path: PathBuf, position: FilePosition) -> OpenFile {
+    pub(super) fn new(
+        file: TextFile,
+        id: FileId,
+        path: PathBuf,
+        position: FilePosition,
+        now: Nanos,
+    ) -> OpenFile {
         OpenFile {
             file,
             id,
@@ -66,10 +76,12 @@ impl OpenFile {
             identified: !position.fingerprint.is_empty(),
             position,
             path,
+            opened_at: now,
             partial_len: 0,
             min_read: 0,
             is_final: false,
             verified_times: None,
+            checked_modified: 0,
             unwritten: None,
         }
     }
@@ -142,11 +154,12 @@ impl OpenFile {
 
     /// Whether the file still has the content that was read, and was not truncated or rewritten.
     pub(super) fn is_intact(&mut self, now: Nanos) -> io::Result<bool> {
+        let metadata = self.file.metadata()?;
+        let changed = change_times(&metadata);
+        [self.checked_modified, _] = changed;
         if let Some(is_rewritten) = self.file.is_rewritten() {
             return Ok(!is_rewritten);
         }
-        let metadata = self.file.metadata()?;
-        let changed = change_times(&metadata);
         if metadata.size() < self.position.offset || self.verified_times == Some(changed) {
             return Ok(metadata.size() >= self.position.offset);
         }
@@ -155,6 +168,11 @@ impl OpenFile {
         let is_old = changed.iter().all(|time| now.saturating_sub(*time) > SECOND);
         self.verified_times = (is_same && is_old).then_some(changed);
         Ok(is_same)
+    }
+
+    /// Whether the file may have been written since [`OpenFile::is_intact`] last compared it.
+    pub(super) fn may_have_changed(&self) -> io::Result<bool> {
+        Ok(self.verified_times != Some(change_times(&*self.file.metadata()?)))
     }
 
     /// Whether the framing can be detected: there is a complete line, a full sniff buffer, or no more data to come.
@@ -169,7 +187,7 @@ impl OpenFile {
 
     /// Whether the trailing zeros may have been overwritten since they were read.
     pub(super) fn may_be_written(&self) -> io::Result<bool> {
-        Ok(self.unwritten.is_some() && self.verified_times != Some(change_times(&*self.file.metadata()?)))
+        Ok(self.unwritten.is_some() && self.may_have_changed()?)
     }
 
     /// Whether text follows the zeros at an offset. Always true for encoded files, whose zeros are never overwritten.

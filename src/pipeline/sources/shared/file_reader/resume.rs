@@ -7,12 +7,11 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::FINGERPRINT_LEN;
 use super::dir_index::{DirIndex, Freshness};
-use super::file_position::{FileId, FilePosition};
+use super::file_position::{FileId, FilePosition, has_time};
 use super::known_paths::KnownPaths;
 use super::text_file::TextFile;
-use super::{rotated_files, unwritten_zeros};
+use super::{FINGERPRINT_LEN, PRECEDING_LEN, rotated_files, unwritten_zeros};
 use crate::base::event::time::MAX_MTIME_LAG;
 use crate::base::event::{Nanos, SECOND};
 use crate::base::sorting::SharedSort as _;
@@ -33,8 +32,9 @@ impl PendingFile {
         PendingFile { path: path.to_owned(), start, id: None }
     }
 
-    /// Continues at a position in the file `id`, which was last seen at `path`.
+    /// Continues at a position in the file `id`, which was last seen at `path`. It may be a copy of the position's file.
     pub(super) fn at(path: PathBuf, id: FileId, position: FilePosition) -> PendingFile {
+        let position = FilePosition { inode: id.inode, ..position };
         PendingFile { path, start: StartAt::Position(Box::new(position)), id: Some(id) }
     }
 }
@@ -161,6 +161,7 @@ pub(super) fn initial_files(
         files.retain(|(path, _)| backlog.contains(path));
     }
     files.retain(|(file, _)| !is_compressed_copy(file, active));
+    files.pop_if(|last| at_path.as_ref().is_some_and(|own| is_early_copy(last, own).unwrap_or(false)));
     let mut pending = from_zero(&files);
     let start = if from_now { StartAt::End } else { StartAt::Zero };
     // The active file may be missing, leaving only rotated ones.
@@ -204,9 +205,6 @@ enum FileMatch {
 
 /// Finds the file of a position, at `path` or after a rename, move or copy.
 pub(super) fn locate(position: &FilePosition, path: &Path, known_paths: &KnownPaths) -> ResumedFiles {
-    if let Some(files) = copies_of_empty_log(position, path) {
-        return ResumedFiles { files, exact: false, lost_bytes: None };
-    }
     // Fast path: the file has not moved, so skip the directory listing.
     if let Some(id) = FileId::from_path(path)
         && matches!(match_file(position, &(path.to_owned(), id), known_paths), Ok(Some(FileMatch::SameFile)))
@@ -215,28 +213,92 @@ pub(super) fn locate(position: &FilePosition, path: &Path, known_paths: &KnownPa
         return ResumedFiles { files, exact: true, lost_bytes: None };
     }
     let (mut files, best) = find(position, path, known_paths);
-    if let Some((_, at)) = best {
-        let (path, id) = files[at].clone();
-        let mut pending = from_zero(&files[at + 1..]);
-        pending.push_front(PendingFile::at(path, id, position.clone()));
-        return ResumedFiles { files: pending, exact: true, lost_bytes: None };
+    // A job may write the same few lines to a new file in each run.
+    let is_new_log = |(found, id): &FoundFile| {
+        let is_new_file = id.inode != position.inode || id.created as Nanos > position.at;
+        found == path && is_new_file && is_ambiguous(position, path, known_paths)
+    };
+    if let Some((_, at)) = best.filter(|(_, at)| !is_new_log(&files[*at])) {
+        return ResumedFiles { files: from_position(position, &files[at..]), exact: true, lost_bytes: None };
     }
-    let empty = position.fingerprint.is_empty() && position.offset == 0;
-    let min_bytes = position.size.saturating_sub(position.offset);
+
+    // Nothing identifies an empty file once it is compressed, so it is taken to be the first that is not older.
+    let may_be_own = |file: &Path| is_later(position, file) || modified(file) == position.modified;
+    let is_rotated =
+        position.is_before_text() && files.iter().any(|(file, _)| file != path && may_be_own(file));
     // Files modified since the read hold newer data; older files were already read.
-    files.retain(|(candidate, _)| candidate == path || is_written_after(position, candidate));
-    ResumedFiles { files: from_zero(&files), exact: false, lost_bytes: (!empty).then_some(min_bytes) }
+    files.retain(|(candidate, _)| candidate == path || is_later(position, candidate));
+    let lost_bytes = (!is_rotated).then_some(position.size.saturating_sub(position.offset));
+    ResumedFiles { files: following(&files), exact: false, lost_bytes }
 }
 
-/// The files to read if a log that was empty at `position` has been written, copied and truncated since.
-fn copies_of_empty_log(position: &FilePosition, path: &Path) -> Option<VecDeque<PendingFile>> {
-    let was_empty = position.offset == 0 && position.fingerprint.is_empty() && position.at > 0;
-    if !was_empty || !is_written_after(position, path) || !position.is_same_file(&fs::metadata(path).ok()?) {
-        return None;
+/// Continues at a position in the first of `files`, and then reads the others.
+fn from_position(position: &FilePosition, files: &[FoundFile]) -> VecDeque<PendingFile> {
+    let (path, id) = files[0].clone();
+    let mut pending = following(&files[1..]);
+    pending.push_front(PendingFile::at(path, id, position.clone()));
+    pending
+}
+
+/// Reads each of a log's latest files from its start. The last of them still has the text of a copy that was made for a
+/// truncation which has not happened yet, so that copy is left out.
+fn following(files: &[FoundFile]) -> VecDeque<PendingFile> {
+    let mut pending = from_zero(files);
+    if let [.., copy, original] = files
+        && is_early_copy(copy, original).unwrap_or(false)
+    {
+        pending.remove(files.len() - 2);
+    }
+    pending
+}
+
+/// Whether a file is the start of another. Text without a time may just have been written twice.
+fn is_early_copy((copy, copy_id): &FoundFile, (original, original_id): &FoundFile) -> io::Result<bool> {
+    let (mut copy, mut original) = (TextFile::open(copy)?, TextFile::open(original)?);
+    let head = copy.head(FINGERPRINT_LEN)?;
+    if head.is_empty() {
+        return Ok(copy_id.created > original_id.created);
+    }
+    if !has_time(&head) || !original.head(FINGERPRINT_LEN)?.starts_with(&head) {
+        return Ok(false);
+    }
+
+    // The length of compressed text is unknown.
+    let start =
+        if copy.is_plain() { copy.metadata()?.size().saturating_sub(PRECEDING_LEN as u64) } else { 0 };
+    let (mut copied, mut text) = (Vec::new(), Vec::new());
+    let length = copy.read_at(start, PRECEDING_LEN, &mut copied)?;
+    original.read_at(start, length, &mut text)?;
+    Ok(copy.is_plain() && copied == text)
+}
+
+/// The files to read if a rotated file that was written after the read has the position's text.
+pub(super) fn in_later_copy(
+    position: &FilePosition,
+    path: &Path,
+    known_paths: &KnownPaths,
+) -> Option<VecDeque<PendingFile>> {
+    let files = stable_listing(path);
+    let has_text = |file: &FoundFile| matches!(match_file(position, file, known_paths), Ok(Some(_)));
+    let at = files.iter().position(|file| file.0 != path && is_later(position, &file.0) && has_text(file))?;
+    let mut pending = from_zero(&files[at + 1..]);
+    pending.push_front(PendingFile::at(files[at].0.clone(), files[at].1, position.clone()));
+    Some(pending)
+}
+
+/// The files whose text was written after a position's file, and whether none can be missing between them and that.
+pub(super) fn written_after(
+    position: &FilePosition,
+    path: &Path,
+    known_paths: &KnownPaths,
+) -> (VecDeque<PendingFile>, bool) {
+    if !position.is_before_text() {
+        let last_modified = if position.modified > 0 { position.modified } else { position.at };
+        return successors(position, last_modified, path, known_paths);
     }
     let mut files = stable_listing(path);
-    files.retain(|(file, _)| file == path || modified(file) > position.at);
-    (files.len() > 1).then(|| from_zero(&files))
+    files.retain(|(file, id)| file == path || id.inode == position.inode || is_later(position, file));
+    (following(&files), true)
 }
 
 /// If reading resumes in a file named like `app.2.log.gz`, adds the later files of that scheme. Those in `known_paths`
@@ -259,14 +321,14 @@ pub(super) fn insert_unmatched_rotations(
     if first == path {
         return;
     }
-    let is_later = |file: &PathBuf| {
+    let is_later_rotation = |file: &PathBuf| {
         scheme(file) == scheme(first)
             && modified(file) > modified(first)
             && !rotated_files::uncompressed_path(file).is_some_and(|plain| plain.exists())
     };
     let mut later: Vec<FoundFile> = candidates(path, position.inode)
         .into_iter()
-        .filter(is_later)
+        .filter(is_later_rotation)
         .filter_map(|file| FileId::from_path(&file).map(|id| (file, id)))
         .filter(|(_, id)| {
             known_paths.path_of(*id).is_none() && files.iter().all(|queued| queued.id != Some(*id))
@@ -348,8 +410,9 @@ fn find_moved(position: &FilePosition, known_paths: &KnownPaths) -> Option<(File
 
 /// The file of a saved position, if it was moved from its path.
 pub(super) fn moved_file(position: &FilePosition, known_paths: &KnownPaths) -> Option<FileId> {
-    let (_, (_, id)) = find_moved(position, known_paths)?;
-    (FileId::from_path(&position.path) != Some(id)).then_some(id)
+    let id = FileId::from_path(&known_paths.path_of_position(position)?)?;
+    (FileId::from_path(&position.path) != Some(id) && find_moved(position, known_paths).is_some())
+        .then_some(id)
 }
 
 /// Whether the file's content up to the position could be the start of any log.
@@ -386,10 +449,20 @@ fn is_written_since(position: &FilePosition, path: &Path) -> bool {
     modified(path) >= position.at.saturating_sub(MAX_MTIME_LAG)
 }
 
-/// Whether a file was modified after the position was read. Allows for a clock tick, and for file systems that store
-/// whole seconds.
-fn is_written_after(position: &FilePosition, path: &Path) -> bool {
+/// Whether a file's text is newer than that of a position's file.
+fn is_later(position: &FilePosition, path: &Path) -> bool {
     let written = modified(path);
+    // Times in whole seconds do not show the order of two files.
+    if position.modified == 0 || written % SECOND == 0 {
+        return is_changed_after(position, written);
+    }
+    // A log's earlier files may have been written long after it was created empty.
+    written > position.modified && (!position.is_before_text() || is_changed_after(position, written))
+}
+
+/// Whether a modification time is after the position's read. Allows for a clock tick, and for file systems that store
+/// whole seconds.
+pub(super) fn is_changed_after(position: &FilePosition, written: Nanos) -> bool {
     let slack = if written % SECOND == 0 { MAX_MTIME_LAG } else { MTIME_SLACK };
     written >= position.at.saturating_sub(slack)
 }
@@ -436,16 +509,16 @@ pub(super) fn successors(
         // Another file with the same initial content has replaced it.
         let replaced = likeness == FileMatch::SameContent && files[at].0 == path;
         files.drain(..at + usize::from(!replaced));
-        let mut pending = from_zero(&files);
+        let mut pending = following(&files);
         if replaced && !is_ambiguous(position, path, known_paths) {
             pending[0].start = StartAt::Position(Box::new(position.clone()));
         }
         return (pending, true);
     }
     files.retain(|(candidate, _)| candidate == path || modified(candidate) > last_modified);
-    (from_zero(&files), false)
+    (following(&files), false)
 }
 
-fn modified(path: &Path) -> Nanos {
+pub(super) fn modified(path: &Path) -> Nanos {
     fs::metadata(path).map_or(0, |m| m.mtime().saturating_mul(SECOND).saturating_add(m.mtime_nsec()))
 }

@@ -34,6 +34,11 @@ fn strip_compression_suffix(name: &str) -> &str {
     [".gz", ".zst", ".xz", ".bz2"].iter().find_map(|suffix| name.strip_suffix(suffix)).unwrap_or(name)
 }
 
+/// Whether a file's name is one that editors give to the previous version.
+pub(super) fn is_backup(path: &Path) -> bool {
+    BACKUP_SUFFIXES.iter().any(|suffix| path.to_string_lossy().ends_with(suffix))
+}
+
 /// Whether a file's name says that it is compressed.
 pub(super) fn is_compressed(path: &Path) -> bool {
     let name = path.to_string_lossy();

@@ -29,7 +29,7 @@ use super::date_probes::{date_orders, log_zone};
 use super::file_owners::{Claim, FileOwners, renamed_key};
 use super::file_position::{FileId, FilePosition, Fingerprint, has_time};
 use super::file_target::{FileTarget, ReadOptions};
-use super::gaps::Gap;
+use super::gaps::{Gap, Suspicion};
 use super::known_paths::KnownPaths;
 use super::open_file::{OpenFile, SNIFF_BYTES, change_times};
 use super::resume::{self, PendingFile, StartAt};
@@ -39,7 +39,7 @@ use super::seek_record::position_after;
 use super::text_file::TextFile;
 use super::{rotated_files, unwritten_zeros};
 use crate::base::event::log_zone::LogZone;
-use crate::base::event::{FlushReason, Identity, NO_TIME, Nanos, PartitionId, SECOND, nanos};
+use crate::base::event::{FileLead, FlushReason, Identity, NO_TIME, Nanos, PartitionId, SECOND, nanos};
 use crate::base::telemetry::failpoint;
 use crate::pipeline::checkpoint::machine_id::machine_id;
 use crate::pipeline::checkpoint::snapshot::SavedPartition;
@@ -47,18 +47,21 @@ use crate::pipeline::sources::shared::decode::{
     Framing, StreamPositions, drop_before, first_after, sniff, with_encoding,
 };
 use crate::pipeline::sources::shared::idle_timer::{self, IdleTimer};
-use crate::pipeline::sources::shared::sender::{BufferPermit, Position, batch_lines_len};
+use crate::pipeline::sources::shared::sender::{BufferPermit, FilePlace, Position, batch_lines_len};
 use crate::pipeline::sources::shared::{InlineLane, PartitionSender, PartitionStart, RunMode, SourceSender};
 
+mod begun_files;
 mod export_parts;
+mod hidden_truncation;
+mod lost_files;
 mod needed_parts;
 mod overwritten_log;
 mod passed_files;
 mod read_end;
 mod skip_backlog;
-mod successor_chain;
 mod unread_rest;
 
+use begun_files::BegunFiles;
 pub(super) use export_parts::read_parts;
 use needed_parts::NeededParts;
 use passed_files::PassedFiles;
@@ -185,6 +188,7 @@ pub(super) struct Tail {
     last_file: Option<FileId>,
     /// The seed and generation of the last file.
     last_seed: (u128, u32),
+    begun_files: BegunFiles,
     rotation: RotationDetector,
     /// The file after the open one, as first observed.
     successor: Option<Box<Successor>>,
@@ -344,6 +348,7 @@ impl Tail {
             format: None,
             last_file: None,
             last_seed: (0, 0),
+            begun_files: BegunFiles::default(),
             rotation: RotationDetector::UNCHANGED,
             successor: None,
             passed: None,
@@ -380,48 +385,32 @@ impl Tail {
             position.path = tail.target.path.clone();
         }
         // The framing of an empty file is unknown.
-        tail.format = (!position.fingerprint.is_empty() || position.offset > 0).then_some(position.format);
+        tail.format = (!position.is_before_text()).then_some(position.format);
         tail.last_seed = (position.seed, position.generation);
+        tail.begun_files = BegunFiles::after(&position, &saved);
+
+        let at_path = fs::metadata(&tail.target.path).ok().filter(|file| position.is_same_file(file));
+        if let Some(file) = &at_path {
+            hidden_truncation::accept_touch(&mut position, file, cx);
+        }
         let located = resume::locate(&position, &tail.target.path, &cx.known_paths);
         tail.files = located.files;
         resume::insert_unmatched_rotations(&mut tail.files, &tail.target.path, &cx.known_paths);
-        // A fully read and removed file is not a gap, even if another partition's file was moved to its path.
-        let is_free =
-            || FileId::from_path(&tail.target.path).is_none_or(|id| cx.owners.is_taken(id, &tail.target.key));
-        let is_removed = !tail.target.tracks_streams
-            && located
-                .lost_bytes
-                .is_some_and(|unread| cx.resume_in_compressed_copy(&position) || unread == 0 && is_free());
-        let gap = located.lost_bytes.is_some() && !is_removed;
-        // A job may rewrite its log for each run, and its input may be a new file each time.
-        let is_only_file = tail.target.container.is_none() && tail.files.len() == 1;
-        let is_rewritten =
-            || is_only_file && fs::metadata(&tail.target.path).is_ok_and(|file| position.is_same_file(&file));
-        match located.lost_bytes {
-            Some(_) if is_removed => {}
-            Some(0) if is_rewritten() => tail.target.report_suspected_gap("emptied", cx.sender.progress()),
-            Some(0) if is_only_file && cx.once => {
-                tail.target.report_suspected_gap("replaced", cx.sender.progress())
-            }
-            Some(seen) => {
-                // Newer rotated files imply that this one was rotated too, and so was full.
-                let full = tail
-                    .target
-                    .container
-                    .as_ref()
-                    .and_then(|log| log.rotates_at)
-                    .filter(|_| tail.files.len() > 1)
-                    .unwrap_or(0);
-                let min_bytes = seen.max(full.saturating_sub(position.offset));
-                let gap = Gap::new(min_bytes, position.streams.as_deref(), &tail.files);
-                tail.target.report_gap(gap, position.offset, cx.sender.progress());
-            }
-            None => tail.state = FileState::Relisting(Box::new(Predecessor::At(position.clone()))),
+        let is_copy = |file: &PendingFile| {
+            file.id.is_some_and(|id| id.inode != position.inode) && !rotated_files::is_compressed(&file.path)
+        };
+        tail.was_emptied =
+            tail.files.len() > 1 && (at_path.is_some() || located.exact && is_copy(&tail.files[0]));
+
+        // A sink may have had records of a file that was empty at the slowest sink's position.
+        let is_gap = |unread| tail.report_lost_file(&position, unread, cx) || position.is_before_text();
+        let gap = located.lost_bytes.is_some_and(is_gap);
+        if located.lost_bytes.is_none() {
+            tail.state = FileState::Relisting(Box::new(Predecessor::At(position.clone())));
         }
         // Keep the saved state after a gap too: its buffered records must still be flushed.
-        let resumes = located.exact || located.lost_bytes.is_some();
-        let seq = if resumes { saved.seq } else { max_seq };
-        tail.partition = PartitionState::resuming(resumes.then_some(saved), seq, gap);
+        let seq = saved.seq;
+        tail.partition = PartitionState::resuming(Some(saved), seq, gap);
         tail.position = Some(Box::new(position));
         tail
     }
@@ -429,22 +418,41 @@ impl Tail {
     /// Opens the partition if it has data, so that the engine knows it before reading starts.
     pub(super) fn prepare(&mut self, cx: &TailContext<'_>) {
         self.skip_backlog(cx);
+        self.open_first_text(cx);
+        if self.prepare_open_file(cx) {
+            self.open_first_text(cx);
+            self.prepare_open_file(cx);
+        }
+    }
+
+    /// Opens the next file. It skips leading empty files, which do not reveal the framing.
+    fn open_first_text(&mut self, cx: &TailContext<'_>) {
         while self.state.open().is_none() && self.open_next(cx) {
-            // Skip leading empty files, which do not reveal the framing.
             let empty =
                 |open: &OpenFile| open.position.offset == 0 && open.file.available(0).is_ok_and(|n| n == 0);
             if !self.files.is_empty() && self.state.open().is_some_and(empty) {
                 self.state = FileState::Queued;
             }
         }
-        self.state.open_mut().into_iter().for_each(|open| open.file.cache_head());
-        if self.position.is_some() && self.format.is_some()
-            || self.state.open_mut().is_some_and(|open| open.has_line(cx.once).unwrap_or(false))
-        {
+    }
+
+    /// Opens the partition if its framing is known. Returns whether copies must be read before the open file.
+    fn prepare_open_file(&mut self, cx: &TailContext<'_>) -> bool {
+        let Some(open) = self.state.open_mut() else {
+            self.open_partition(cx);
+            return false;
+        };
+
+        open.file.cache_head();
+        if open.identified || open.has_line(cx.once).unwrap_or(false) {
             // The first read reports the error.
             drop(self.identify(cx));
+        } else if !self.queue_missed_copies(cx) {
+            self.note_empty_log(cx);
+            self.open_partition(cx);
         }
         self.state.open_mut().into_iter().for_each(|open| open.file.uncache_head());
+        self.state.open().is_none()
     }
 
     /// Like [`Tail::prepare`], for a file that appeared later. Nothing reaches the lane before the first read.
@@ -579,8 +587,9 @@ impl Tail {
             return self.handle_eof(cx);
         }
 
-        // The first line reveals the framing, without which the partition cannot open.
-        if self.partition.open().is_none() && !open.has_line(cx.once || is_last_chance)? {
+        // The first line reveals the framing, without which the partition cannot open, and identifies the file.
+        let needs_line = self.partition.open().is_none() || !open.identified && open.file.head(1)? != [0];
+        if needs_line && !open.has_line(cx.once || is_last_chance)? {
             let ends_in_zeros = open.file.head(SNIFF_BYTES).is_ok_and(|head| head.ends_with(&[0]));
             open.hold_line(available, ends_in_zeros.then_some(open.position.offset));
             return self.handle_eof(cx);
@@ -601,6 +610,9 @@ impl Tail {
             open.position.size = open.position.offset + available;
         }
         self.identify(cx)?;
+        if self.state.open().is_none() {
+            return Ok(ReadStep::Progress);
+        }
         let Some(needed) = self.enter_part(cx) else { return Ok(ReadStep::Progress) };
         let (Some(partition), Some(open)) = (self.partition.open_mut(), self.state.open_mut()) else {
             return Ok(ReadStep::Idle);
@@ -715,12 +727,15 @@ impl Tail {
         }
         failpoint::point("source-before-deliver");
         // Arrival time: no later than the modification time, if known.
-        let written = open.verified_times.map_or_else(|| open.file.modified(), |[written, _]| written);
+        let written = open.checked_modified;
         let arrived_at = Some(written).filter(|at| *at > 0).unwrap_or(open.position.at).min(open.position.at);
         let FilePosition { seed, lead, .. } = open.position;
         open.position.lead = lead.map(|lead| lead.after(offset, &permit.buffer));
-        self.position = Some(Box::new(open.position.clone()));
-        if !sender.send_from_file(permit, seed, offset, lead, arrived_at, open.position.to_lazy()) {
+        open.position.modified = written;
+        let last = self.position.replace(Box::new(open.position.clone()));
+        let starts_next_file = last.is_some_and(|last| last.seed != seed);
+        let place = FilePlace { seed, offset, lead, starts_next_file };
+        if !sender.send_from_file(permit, place, arrived_at, open.position.to_lazy()) {
             return ReadStep::Closed;
         }
         idle_timer.reset(cx.clock.now());
@@ -748,13 +763,26 @@ impl Tail {
             failpoint::point("source-drained");
             return Ok(step);
         }
+        if !open.identified && open.position.offset == 0 && open.may_have_changed()? {
+            // The incomplete line may have been replaced by a shorter one.
+            open.partial_len = 0;
+            if self.queue_missed_copies(cx) {
+                return Ok(ReadStep::Progress);
+            }
+            self.note_empty_log(cx);
+        }
+        if self.queue_rewritten_text(cx)? {
+            return Ok(ReadStep::Progress);
+        }
+
+        let Some(open) = self.state.open_mut() else { return Ok(ReadStep::Progress) };
+        if !open.is_intact(cx.clock.unix_now())? {
+            return Ok(self.handle_truncation(cx));
+        }
         // An encoded file that needs decoding here has grown since the read.
         if cx.once || !self.files.is_empty() || open.position.until.is_some() {
             open.is_final = true;
             return Ok(ReadStep::Progress);
-        }
-        if !open.is_intact(cx.clock.unix_now())? {
-            return Ok(self.handle_truncation(cx));
         }
         let now = cx.clock.now();
         if let Some(partition) = self.partition.open_mut()
@@ -765,10 +793,20 @@ impl Tail {
             partition.idle_timer.reschedule(Duration::ZERO);
         }
         match self.rotation.check(open, &self.target, &cx.owners, now)? {
-            PathChange::None => {}
+            PathChange::None => {
+                if !matches!(self.rotation.path, PathState::Present) && open.file.metadata()?.nlink() == 0 {
+                    self.note_removal(cx);
+                }
+                if !self.rotation.is_waiting() {
+                    self.report_begun_files(cx);
+                }
+            }
             PathChange::Replaced(size) => {
                 if self.check_replaced(size, now, cx) {
                     return Ok(ReadStep::Progress);
+                }
+                if self.awaits_successor {
+                    self.report_begun_files(cx);
                 }
             }
             PathChange::Removed => {
@@ -969,11 +1007,11 @@ impl Tail {
                     self.report_error(&pending.path, &cause, cx);
                 } else if let StartAt::Position(position) = &pending.start {
                     self.queue_copy(position, cx);
-                    self.report_overwritten_while_closed(cx);
                 }
                 return Some(false);
             }
         };
+        open.position.until = open.position.until.or(self.begun_files.handover_offset(open.id));
         let is_shared = open.position.until.is_some();
         let claim = if is_shared { Claim::Free } else { cx.owners.claim(open.id, &self.target.key) };
         let read = match (claim, pending.start) {
@@ -996,7 +1034,7 @@ impl Tail {
         Some(true)
     }
 
-    /// Continues in the copy of a file that was compressed while it was closed.
+    /// Continues in the copy of a file that was compressed while it was closed. Without one, its last lines may be lost.
     fn queue_copy(&mut self, position: &FilePosition, cx: &TailContext<'_>) {
         if position.until.is_some() {
             return;
@@ -1009,6 +1047,12 @@ impl Tail {
                 self.files.truncate(1);
             }
         }
+        if let Some(unread) = located.lost_bytes.filter(|_| !self.is_renamed()) {
+            match self.target.container {
+                None => drop(self.report_lost_file(position, unread, cx)),
+                Some(_) => self.report_overwritten_while_closed(cx),
+            }
+        }
     }
 
     /// Continues at a position up to which the same content was already read, in this file or another.
@@ -1017,8 +1061,7 @@ impl Tail {
         let FilePosition { path, dev, inode, size, .. } = open.position.clone();
         self.format = self.format.or(Some(position.format));
         self.last_seed = (position.seed, position.generation);
-        open.position =
-            FilePosition { path, dev, inode, size, begun: None, successor: None, until: None, ..position };
+        open.position = FilePosition { path, dev, inode, size, begun: None, until: None, ..position };
         open.identified = true;
         self.position = Some(Box::new(open.position.clone()));
     }
@@ -1079,6 +1122,7 @@ impl Tail {
     }
 
     fn open_file(&mut self, pending: &PendingFile, cx: &TailContext<'_>) -> io::Result<OpenFile> {
+        let opened_at = cx.clock.unix_now();
         let preopened = self.target.container.as_ref().and_then(|log| log.preopened.as_ref());
         let mut file = match (resume::open(pending, &self.target.path, &cx.known_paths), preopened) {
             (Err(cause), Some(preopened))
@@ -1103,7 +1147,11 @@ impl Tail {
                 self.position.as_ref().and_then(|position| position.streams.clone()).or(position.streams);
         }
         (position.dev, position.inode, position.size) = (metadata.dev(), metadata.ino(), metadata.size());
-        let mut open = OpenFile::new(file, FileId::from_metadata(&metadata), pending.path.clone(), position);
+        if !matches!(pending.start, StartAt::Position(_)) {
+            [position.modified, _] = change_times(&metadata);
+        }
+        let id = FileId::from_metadata(&metadata);
+        let mut open = OpenFile::new(file, id, pending.path.clone(), position, opened_at);
         if matches!(pending.start, StartAt::End) {
             open.seek_to_end()?;
             let head = unwritten_zeros::head(&mut open.file, SNIFF_BYTES)?;
@@ -1170,7 +1218,10 @@ impl Tail {
             identity: if engine { Identity::Container } else { Identity::File },
             origin: self.target.origin.clone(),
         };
-        let start = self.state.open().map_or(Value::Null, |open| open.position.to_json());
+        // Copies of a log that was empty may precede the open file.
+        let start = self.position.as_deref().filter(|position| position.is_before_text());
+        let start = start.or(self.state.open().map(|open| &open.position));
+        let start = start.map_or(Value::Null, FilePosition::to_json);
         let zone =
             if cx.options.verbatim || format.has_engine_time() { None } else { Some(self.sample_zone(cx)) };
         let decoder = match cx.options.verbatim {
@@ -1223,36 +1274,41 @@ impl Tail {
         if !matches!(self.partition, PartitionState::Unopened(None)) || self.target.tracks_streams {
             return None;
         }
-        let position = &mut self.state.open_mut()?.position;
-        (position.at, position.size) = (cx.clock.unix_now(), 0);
+        let position = self.position.as_deref().filter(|position| position.is_before_text())?;
         let start = position.to_lazy();
+
+        // Nothing reaches the lane yet, so that one checkpoint saves the start positions of all such files.
+        let phase = std::mem::replace(&mut self.phase, ReadPhase::Backlog);
         self.format = Some(Framing::Lines(Default::default()));
         self.open_partition(cx);
-        self.format = None;
+        (self.format, self.phase) = (None, phase);
         let saved = SavedPartition { position: start.to_json().into(), ..SavedPartition::default() };
         let opened = std::mem::replace(&mut self.partition, PartitionState::resuming(Some(saved), 0, false));
         if let PartitionState::Open(partition) = opened { Some((partition.sender, start)) } else { None }
     }
 
-    /// Once the first line exists: detects the framing, sets the fingerprint and id seed, and opens the partition.
+    /// Once the first line exists: detects the framing, sets the fingerprint and id seed, and opens the partition. It closes
+    /// the file instead if copies must be read before it.
     fn identify(&mut self, cx: &TailContext<'_>) -> io::Result<()> {
-        if let Some(OpenFile { file, position, identified, .. }) = self.state.open_mut() {
+        let mut first_bytes = None;
+        if let Some(OpenFile { file, position, identified: false, .. }) = self.state.open_mut()
+            && position.offset == 0
+            && !position.skipping
+        {
+            // Read before the listing, which then shows every copy that precedes these bytes.
+            first_bytes = Some(unwritten_zeros::head(file, FINGERPRINT_LEN)?);
+            if self.queue_missed_copies(cx) {
+                return Ok(());
+            }
+        }
+
+        if let Some(OpenFile { file, position, .. }) = self.state.open_mut() {
             if self.partition.open().is_none() {
                 let detect = || sniff(&unwritten_zeros::head(file, SNIFF_BYTES).unwrap_or_default());
                 position.format = *self.format.get_or_insert_with(detect);
             }
-            if position.offset == 0 && !position.skipping && !std::mem::replace(identified, true) {
-                let head = unwritten_zeros::head(file, FINGERPRINT_LEN)?;
-                let seed = |generation| self.target.seed(&cx.machine, position, generation, &head);
-                // Same inode and first line as the previous file: bump the generation to get distinct ids.
-                let (last_seed, last_generation) = self.last_seed;
-                let repeats = self.target.engine_seed(position.format).is_none()
-                    && (0..=last_generation).any(|generation| seed(generation) == last_seed);
-                let generation = if repeats { last_generation + 1 } else { 0 };
-                self.last_seed = (seed(generation), generation);
-                (position.seed, position.generation) = self.last_seed;
-                position.lead = self.target.read_lead(file, position.format, cx.sender.date_test())?;
-                position.fingerprint = Fingerprint::from_head(&head);
+            if let Some(head) = first_bytes {
+                self.choose_seed(&head, cx)?;
             } else if position.fingerprint.may_grow() && !file.needs_decoding() {
                 let head = unwritten_zeros::head(file, FINGERPRINT_LEN)?;
                 // Different content means a different file, which the check after the read detects.
@@ -1262,6 +1318,29 @@ impl Tail {
             }
         }
         self.open_partition(cx);
+        Ok(())
+    }
+
+    /// Sets the fingerprint and the id seed of the open file, which starts with `head`.
+    fn choose_seed(&mut self, head: &[u8], cx: &TailContext<'_>) -> io::Result<()> {
+        let begun = self.take_begun_file(head, cx);
+        let Some(OpenFile { file, position, identified, .. }) = self.state.open_mut() else { return Ok(()) };
+        (position.fingerprint, *identified) = (Fingerprint::from_head(head), true);
+
+        if let Some(begun) = begun {
+            self.last_seed = (begun.seed, begun.generation);
+            position.lead = begun.lead.map(FileLead::at_start);
+        } else {
+            let seed = |generation| self.target.seed(&cx.machine, position, generation, head);
+            // Same inode and first line as the previous file: bump the generation to get distinct ids.
+            let (last_seed, last_generation) = self.last_seed;
+            let repeats = self.target.engine_seed(position.format).is_none()
+                && (0..=last_generation).any(|generation| seed(generation) == last_seed);
+            let generation = if repeats { last_generation + 1 } else { 0 };
+            self.last_seed = (seed(generation), generation);
+            position.lead = self.target.read_lead(file, position.format, cx.sender.date_test())?;
+        }
+        (position.seed, position.generation) = self.last_seed;
         Ok(())
     }
 
@@ -1326,22 +1405,34 @@ impl Tail {
     /// previous file still exists.
     fn report_missing_successor(&mut self, follows: bool, cx: &TailContext<'_>) {
         // A writer that keeps no rotated file removes the previous one at each rotation.
-        let keeps_files = self.target.container.is_some() && self.files.len() != 1;
+        let is_container = self.target.container.is_some();
+        let keeps_files = if is_container { self.files.len() != 1 } else { self.files.len() > 1 };
         if follows || self.rotation.overwritten_at.is_some() || !self.target.tracks_streams && !keeps_files {
             return;
         }
+
         let known = self.successor.take();
         let exists = |known: &Successor| self.files.iter().any(|pending| pending.id == Some(known.id));
-        if !known.as_deref().is_some_and(exists) {
+        if known.as_deref().is_some_and(exists) {
+            return;
+        }
+        if is_container {
             let min_bytes = known.map_or(0, |known| known.size);
             let read = self.position.as_ref().and_then(|position| position.streams.as_deref());
             self.target.report_gap(Gap::new(min_bytes, read, &self.files), 0, cx.sender.progress());
+            return;
+        }
+
+        // The previous file may have been empty, and then cannot be found once it is compressed. The oldest file goes first.
+        let is_kept = |read: &FilePosition| resume::written_after(read, &self.target.path, &cx.known_paths).1;
+        if !self.position.as_deref().is_none_or(is_kept) {
+            self.target.report_suspected_gap(Suspicion::RotatedAway, cx.sender.progress());
         }
     }
 
     /// Handles a truncated or rewritten file. A copy made beforehand is read first.
     fn handle_truncation(&mut self, cx: &TailContext<'_>) -> ReadStep {
-        let Some(open) = self.state.take_open() else { return ReadStep::Progress };
+        let Some(mut open) = self.state.take_open() else { return ReadStep::Progress };
         (self.needed, self.was_emptied) = (None, true);
         if cx.part_lane.is_some() {
             // Every other part would read the new content too.
@@ -1357,13 +1448,22 @@ impl Tail {
                 let gap = Gap::new(min_bytes, open.position.streams.as_deref(), &located.files);
                 self.target.report_gap(gap, open.position.offset, cx.sender.progress());
             }
-            Some(_) => self.target.report_suspected_gap("emptied", cx.sender.progress()),
+            Some(_) => self.target.report_suspected_gap(Suspicion::Emptied, cx.sender.progress()),
             None => {
                 tracing::info!(partition = %self.target.name, "the file was truncated; reading the rest from its copy")
             }
         }
         self.files = located.files;
         if located.lost_bytes.is_none() {
+            // The position is now in the copy, even if the log gets the same text again.
+            if let Some(copy) = self.files.front().and_then(|copy| copy.id) {
+                open.position.inode = copy.inode;
+                self.update_positions(|last| {
+                    if last.seed == open.position.seed {
+                        last.inode = copy.inode;
+                    }
+                });
+            }
             self.state = FileState::Relisting(Box::new(Predecessor::At(open.position)));
         } else if !cx.once {
             self.overwritten = Some(Box::new(TruncatedFile { position: open.position, since: None }));
@@ -1374,6 +1474,10 @@ impl Tail {
     /// With no file left, ends the partition or waits for a new file.
     fn handle_no_file(&mut self, cx: &TailContext<'_>) -> ReadStep {
         if cx.once {
+            self.report_begun_files(cx);
+            if !self.target.path.exists() {
+                self.note_removal(cx);
+            }
             return self.end(cx);
         }
         let now = cx.clock.now();
@@ -1403,6 +1507,8 @@ impl Tail {
         }
         let PathState::Missing(since) = self.rotation.path else { return ReadStep::Idle };
         self.rotation.path = PathState::RemovalReported(since);
+        self.report_begun_files(cx);
+        self.note_removal(cx);
         self.send_marker(FlushReason::ContainerExit, cx);
         if let Some(partition) = self.partition.open_mut() {
             partition.idle_timer.stop();
@@ -1431,7 +1537,7 @@ impl Tail {
 
     /// Claims the pending files and drops those that another partition owns.
     pub(super) fn claim_files(&mut self, cx: &TailContext<'_>) {
-        self.queue_saved_successors(cx);
+        self.queue_begun_files(cx);
         let key = &self.target.key;
         let count = self.files.len();
         let mut shares = false;
@@ -1442,6 +1548,9 @@ impl Tail {
                 shares = true;
                 position.until = Some(begin);
                 return position.offset < begin;
+            }
+            if pending.id.is_some_and(|id| self.begun_files.handover_offset(id).is_some()) {
+                return true;
             }
             let claim = pending.id.map_or(Claim::Free, |id| cx.owners.claim(id, key));
             if let (Claim::ResumeAt(position), StartAt::Zero) = (&claim, &pending.start) {
@@ -1522,7 +1631,12 @@ impl Tail {
         if open.position.until.is_some() {
             return ReadStep::Progress;
         }
+        self.report_replacement(&open, cx);
         let exists = open.file.metadata().is_ok_and(|metadata| metadata.nlink() > 0);
+        if self.is_copy_of_log(&open, cx) {
+            cx.owners.finish(open.id, &self.target.key, &open.position, false);
+            return ReadStep::Progress;
+        }
         if cx.once && !self.is_listed_separately(open.id, cx)
             || self.closes_before_rename()
             || open.file.needs_decoding()
@@ -1596,7 +1710,9 @@ impl Tail {
     /// Resumes a renamed-file partition of an earlier run. Returns `None` if the file was removed.
     pub(super) fn resume_renamed(target: FileTarget, cx: &TailContext<'_>) -> Option<Tail> {
         let position: FilePosition = serde_json::from_value(cx.sender.peek(&target.key)?).ok()?;
-        if let Some(min_bytes) = resume::locate(&position, &target.path, &cx.known_paths).lost_bytes {
+        let located = resume::locate(&position, &target.path, &cx.known_paths);
+        if !located.exact {
+            let min_bytes = located.lost_bytes.unwrap_or(0);
             if !cx.resume_in_compressed_copy(&position) && min_bytes > 0 {
                 let gap = Gap::new(min_bytes, None, &VecDeque::new());
                 target.report_gap(gap, position.offset, cx.sender.progress());
@@ -1720,14 +1836,11 @@ impl Tail {
 /// The start offset of the renamed-file partition that an earlier run opened for the file the parent's position is
 /// still in.
 pub(super) fn handover_offset(parent: &str, position: &FilePosition, cx: &TailContext<'_>) -> Option<u64> {
-    let renamed = renamed_position(parent, position.inode, cx)?;
+    let saved = cx.sender.peek(&renamed_key(parent, position.inode))?;
+    let renamed: FilePosition = serde_json::from_value(saved).ok()?;
     // Another file may have had this inode.
-    let is_same = renamed.seed == position.seed
-        && (renamed.fingerprint == position.fingerprint || position.fingerprint.may_grow());
+    let is_same = position.is_before_text()
+        || renamed.seed == position.seed
+            && (renamed.fingerprint == position.fingerprint || position.fingerprint.may_grow());
     renamed.begun.filter(|_| is_same)
-}
-
-/// The saved position of a renamed-file partition that is not open yet.
-fn renamed_position(parent: &str, inode: u64, cx: &TailContext<'_>) -> Option<FilePosition> {
-    serde_json::from_value(cx.sender.peek(&renamed_key(parent, inode))?).ok()
 }

@@ -13,8 +13,8 @@ use tokio::sync::watch;
 use crate::base::config::document::{Node, NodeValue};
 use crate::base::config::{Diags, Settings};
 use crate::base::event::{Batch, DynStageState, EventId, FlushReason, Text};
-use crate::pipeline::checkpoint::RawJson;
 use crate::pipeline::checkpoint::snapshot::SavedPartition;
+use crate::pipeline::checkpoint::{FlushRecord, RawJson};
 use crate::pipeline::sources::KINDS;
 use crate::pipeline::sources::shared::sender::PartitionObserver;
 use crate::pipeline::sources::shared::{DynDecoder, RunMode, Source, SourceBatch, SourceError, SourceSender};
@@ -25,13 +25,16 @@ impl PartitionObserver for RecordingObserver {
     fn opened(&self, _: usize, key: &str, start: &serde_json::Value) {
         if !start.is_null() {
             let begun = SavedPartition { position: RawJson::new(start), ..SavedPartition::default() };
-            self.0.lock().unwrap().saved.insert(key.to_owned(), begun);
+            let mut seen = self.0.lock().unwrap();
+            seen.starts.insert(key.to_owned(), begun.clone());
+            seen.saved.insert(key.to_owned(), begun);
         }
     }
     fn ready(&self) {}
     fn forget(&self, key: &str) {
         let mut seen = self.0.lock().unwrap();
         seen.saved.remove(key);
+        seen.starts.remove(key);
         seen.forgotten.push(key.to_owned());
     }
 }
@@ -67,10 +70,23 @@ pub(crate) struct Observed {
     reports_drained: bool,
     /// Seq of the last backlog record of each partition that caught up.
     pub(crate) backlogs: Vec<u64>,
-    /// Saved state at the start of the run.
-    pub(crate) initial: HashMap<String, SavedPartition>,
-    /// A snapshot of `saved` after each batch.
-    pub(crate) history: Vec<HashMap<String, SavedPartition>>,
+    /// A snapshot of `saved` after each batch, with the number of records so far.
+    history: Vec<(HashMap<String, SavedPartition>, usize)>,
+    /// The start positions of new partitions, which are saved before any of their records is sent.
+    starts: HashMap<String, SavedPartition>,
+    /// The journal: the first position in each next file, with its partition.
+    file_starts: Vec<(String, serde_json::Value)>,
+}
+
+/// Adds the journalled starts of files to the saved state, as the data directory does.
+fn add_journal(saved: &mut HashMap<String, SavedPartition>, file_starts: &[(String, serde_json::Value)]) {
+    for (key, start) in file_starts {
+        let file_start = Some(start.clone());
+        let record = FlushRecord { number: 0, seq: 0, now: 0, reason: None, processed_at: None, file_start };
+        if let Some(partition) = saved.get_mut(key) {
+            partition.cuts.push(record);
+        }
+    }
 }
 
 /// A running source.
@@ -127,7 +143,10 @@ fn consume(deliveries: Receiver<SourceBatch>, seen: &Mutex<Observed>) {
         seen.largest = seen.largest.max(delivery.buffer.bytes.len());
         let mut batch = Batch::new(delivery.partition.clone(), Text::new(delivery.buffer));
         batch.seeds[0] = delivery.seed;
-        batch.offset = delivery.offset;
+        (batch.offset, batch.lead) = (delivery.offset, delivery.lead);
+        if delivery.starts_next_file {
+            seen.file_starts.push((key.clone(), delivery.position.to_json()));
+        }
         if !batch.text.buf().is_empty() {
             *seq = decoder.decode(state.as_mut(), &mut batch, *seq);
         }
@@ -148,6 +167,9 @@ fn consume(deliveries: Receiver<SourceBatch>, seen: &Mutex<Observed>) {
                 cut: row.flags.has(crate::base::event::RowFlags::TRUNCATED),
             });
         }
+        if delivery.gap {
+            continue;
+        }
         let saved = SavedPartition {
             position: serde_json::from_str(&delivery.position.to_json().to_string()).unwrap(),
             seq: *seq,
@@ -157,7 +179,7 @@ fn consume(deliveries: Receiver<SourceBatch>, seen: &Mutex<Observed>) {
         seen.saved.insert(key, saved);
         // Bounded, because each entry is a full copy.
         if seen.history.len() < 10_000 && seen.saved.len() < 100 {
-            let now = seen.saved.clone();
+            let now = (seen.saved.clone(), seen.records.len());
             seen.history.push(now);
         }
     }
@@ -178,7 +200,7 @@ pub(crate) fn start_with(
     budget: usize,
 ) -> Running {
     let (stop, shutdown) = watch::channel(false);
-    let seen = Arc::new(Mutex::new(Observed { initial: saved.clone(), ..Observed::default() }));
+    let seen = Arc::new(Mutex::new(Observed::default()));
     let (sender, receiver) = channel();
     let (shared, watching) = (seen.clone(), RecordingObserver(seen.clone()));
     let progress = seen.lock().unwrap().progress.clone();
@@ -303,8 +325,9 @@ fn paths(paths: &[&str]) -> serde_json::Value {
 mod clock;
 mod follow;
 mod many;
+mod model;
 mod names;
-mod random;
 mod removed;
+mod rewritten;
 mod whole;
 mod zeros;

@@ -2,7 +2,7 @@
 //!
 //! * A path whose file is already read under another name gets no partition.
 //! * Symlinks are considered last, so that a partition is named after the real file.
-//! * The position of a fully read and removed file is dropped.
+//! * The position of a removed file is dropped. Unless the reader saw the removal, that is a gap, or may be one.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::fs;
@@ -13,13 +13,14 @@ use std::time::{Duration, Instant};
 use super::super::FINGERPRINT_LEN;
 use super::super::file_owners::parent_key;
 use super::super::file_position::{FileId, FilePosition, Fingerprint};
-use super::super::gaps::Gap;
+use super::super::gaps::{Gap, Suspicion};
 use super::super::tail::{self, Tail};
 use super::super::{dir_index, resume, rotated_files, unwritten_zeros};
 use super::{FileServer, FileTarget, MAX_RENAMED_FILES, SlotState, TailContext, TailSlot};
 use crate::base::event::{Nanos, SECOND};
 use crate::base::sorting::SharedSort as _;
 use crate::base::telemetry::read_counters::GapCause;
+use crate::base::wording::count;
 
 /// How long the position of a removed file is kept after its partition ends, because sinks may still be delivering its
 /// events.
@@ -99,6 +100,18 @@ impl Discovery {
     }
 }
 
+/// Reports the logs that were removed while mcpp was stopped. There may be thousands, so they share a message.
+fn report_removed(logs: &[FileTarget], cx: &TailContext<'_>) {
+    let Some((first, others)) = logs.split_first() else { return };
+    first.report_suspected_gap(Suspicion::Removed, cx.sender.progress());
+    for log in others {
+        cx.sender.progress().read.record_gap(GapCause::SuspectedRotation, &log.name);
+    }
+    if !others.is_empty() {
+        tracing::warn!("the same applies to {}", count(others.len() as u64, "other file"));
+    }
+}
+
 /// The contents of a directory.
 struct DirListing {
     inodes: HashMap<u64, PathBuf>,
@@ -164,10 +177,17 @@ impl FingerprintIndex {
 impl FileServer {
     /// Opens the saved partitions and the currently existing files.
     pub(super) fn start(&mut self, cx: &TailContext<'_>, from_now: bool) {
-        let keys = cx.sender.unclaimed();
-        let saved_position = |key: &String| serde_json::from_value::<FilePosition>(cx.sender.peek(key)?).ok();
         self.discovery.from_now = from_now;
         self.discovery.last_run = from_now.then(|| cx.sender.record_start()).flatten();
+        self.open_saved_first(cx);
+        self.discovery.from_now = false;
+    }
+
+    /// Opens the partitions that have a saved position, and then the other files.
+    fn open_saved_first(&mut self, cx: &TailContext<'_>) {
+        let keys = cx.sender.unclaimed();
+        let saved_position = |key: &String| serde_json::from_value::<FilePosition>(cx.sender.peek(key)?).ok();
+        self.discovery.started = false;
         for position in keys.iter().filter_map(saved_position) {
             self.discovery.last_run = self.discovery.last_run.max(Some(position.at));
             self.discovery.saved.insert(position.path.to_path_buf());
@@ -310,6 +330,9 @@ impl FileServer {
     pub(super) fn scan(&mut self, cx: &TailContext<'_>, saved_only: bool) {
         dir_index::clear_cache();
         let all = self.list_and_watch();
+        if self.discovery.started && self.has_returned_folder() {
+            return self.open_saved_first(cx);
+        }
         self.discovery.aliases.retain(|path, _| all.binary_search(path).is_ok());
         if self.discovery.started && self.discovery.listings > 0 {
             self.discovery.listings -= 1;
@@ -474,9 +497,7 @@ impl FileServer {
             self.discovery.last_run.zip(created).is_some_and(|(last, created)| created > last)
         };
         let container = target.container.as_ref().filter(|_| target.tracks_streams);
-        let from_now = self.discovery.from_now
-            && !self.discovery.started
-            && !container.map_or_else(is_new, |log| log.starts_by_time);
+        let from_now = self.discovery.from_now && !container.map_or_else(is_new, |log| log.starts_by_time);
         let mut tail = Tail::new(target, cx, from_now);
         let had_files = tail.has_files();
         tail.claim_files(cx);
@@ -490,17 +511,22 @@ impl FileServer {
     /// Opens saved partitions whose path is missing: the unread rest may be in a rotated file.
     fn reclaim(&mut self, cx: &TailContext<'_>) {
         let mut listings: HashMap<PathBuf, DirListing> = HashMap::new();
+        let mut removed = Vec::new();
         // Renamed-file partitions come last, because their parents need their saved start offsets.
         let mut keys = cx.sender.unclaimed();
         keys.shared_sort_by_key(|key| parent_key(key).is_some());
         for key in keys {
             if self.is_stopping() {
-                return;
+                break;
             }
             let Some(position) = cx.sender.peek(&key) else { continue };
             let Some(path) = FilePosition::path_of(&position) else { continue };
             let parent = parent_key(&key);
             if parent.is_none() && self.paths.contains_key(path.as_path()) {
+                continue;
+            }
+            // A log that the patterns no longer select keeps its position, and is not read.
+            if !self.provider.matches_path(&path) && path.exists() {
                 continue;
             }
             let target = self.provider.describe(&path, Vec::new());
@@ -509,7 +535,13 @@ impl FileServer {
             };
             let target = FileTarget { key: key.as_str().into(), ..target };
             let place = serde_json::from_value::<FilePosition>(position).ok();
-            if let Some(place) = place.filter(|_| !target.tracks_streams && !cx.sender.has_pending(&key)) {
+            let place = place.filter(|_| !target.tracks_streams);
+            let may_return =
+                |place: &&FilePosition| !place.ended && cx.known_paths.path_of_position(place).is_none();
+            if place.as_ref().filter(may_return).is_some_and(|place| self.waits_for_folder(place)) {
+                continue;
+            }
+            if let Some(place) = place.filter(|_| !cx.sender.has_pending(&key)) {
                 let dir = rotated_files::parent_dir(&path).to_owned();
                 let listing = listings.entry(dir).or_insert_with_key(|directory| DirListing::read(directory));
                 let is_alone = parent.is_some() || fs::symlink_metadata(&path).is_err();
@@ -518,9 +550,14 @@ impl FileServer {
                     && cx.known_paths.path_of_position(&place).is_none()
                 {
                     let unread = place.size.saturating_sub(place.offset);
-                    if !cx.resume_in_compressed_copy(&place) && unread > 0 {
+                    let is_lost = !cx.resume_in_compressed_copy(&place);
+                    // The source of a container's log reports the container's removal.
+                    let may_have_grown = !place.ended && parent.is_none() && target.container.is_none();
+                    if is_lost && unread > 0 {
                         let gap = Gap::new(unread, place.streams.as_deref(), &VecDeque::new());
                         target.report_gap(gap, place.offset, cx.sender.progress());
+                    } else if is_lost && may_have_grown && self.provider.matches_path(&path) {
+                        removed.push(target);
                     }
                     cx.sender.forget(&key);
                     continue;
@@ -536,19 +573,13 @@ impl FileServer {
                 self.open(target, None, cx);
             }
         }
+        report_removed(&removed, cx);
     }
 
     /// Keeps a renamed file open alongside its successor, if the patterns match it or the limit allows.
     pub(super) fn add_renamed(&mut self, mut renamed: Tail, cx: &TailContext<'_>) {
         let path = renamed.new_path(cx);
         if path.as_ref().is_some_and(|path| self.is_followed(path, &renamed, cx)) {
-            if let Some(&parent) = self.paths.get(&renamed.target.path) {
-                let parent = &mut self.tails[parent].tail;
-                parent.link_successor(&mut renamed, cx);
-                if self.limits.is_reached() && parent.can_park() {
-                    parent.park();
-                }
-            }
             renamed.pin(cx);
         } else if path.is_some() && self.count_unpinned() >= MAX_RENAMED_FILES {
             renamed.end(cx);

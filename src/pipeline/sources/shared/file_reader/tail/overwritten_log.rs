@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use std::os::unix::fs::MetadataExt;
 
 use super::super::file_position::created;
-use super::super::gaps::{Gap, first_time};
+use super::super::gaps::{Gap, Suspicion, first_time};
 use super::super::open_file::{OpenFile, change_times};
 use super::super::resume::{MTIME_SLACK, PendingFile, StartAt};
 use super::{Tail, TailContext};
@@ -77,14 +77,16 @@ impl Tail {
                 let available = VecDeque::from([PendingFile::new(&next.path, StartAt::Zero)]);
                 self.target.report_gap(Gap::new(0, read, &available), 0, cx.sender.progress());
             }
-            Succession::Unknown => self.target.report_suspected_gap("replaced", cx.sender.progress()),
+            Succession::Unknown => {
+                self.target.report_suspected_gap(Suspicion::Replaced, cx.sender.progress())
+            }
         }
     }
 
     /// Reports a file that was overwritten while the reader had closed it, because it may have grown before that.
     pub(super) fn report_overwritten_while_closed(&self, cx: &TailContext<'_>) {
-        if self.is_podman_log() && !self.is_renamed() && !self.has_files() && self.target.path.exists() {
-            self.target.report_suspected_gap("replaced", cx.sender.progress());
+        if self.is_podman_log() && !self.has_files() && self.target.path.exists() {
+            self.target.report_suspected_gap(Suspicion::Replaced, cx.sender.progress());
         }
     }
 }

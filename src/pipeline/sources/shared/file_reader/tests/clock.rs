@@ -1,5 +1,7 @@
 //! A clock that skips the reader's waits on request, and the tests of timeouts.
 
+use std::sync::Condvar;
+
 use super::super::Waker;
 use super::super::clock::Clock;
 use super::super::file_events::{DirWatcher, WakeReason};
@@ -8,7 +10,47 @@ use super::*;
 use crate::base::event::{Nanos, nanos, unix_now};
 
 #[derive(Default)]
-pub(super) struct TestClock(Mutex<Offsets>);
+pub(super) struct TestClock(Mutex<Offsets>, Gate);
+
+/// Stalls the reader when it has asked for the time a given number of times.
+#[derive(Default)]
+struct Gate {
+    state: Mutex<GateState>,
+    opened: Condvar,
+}
+
+#[derive(Default)]
+struct GateState {
+    /// `None` is no limit.
+    passes: Option<usize>,
+    is_waited_at: bool,
+}
+
+impl Gate {
+    fn pass(&self) {
+        let mut state = self.state.lock().unwrap();
+        while state.passes == Some(0) {
+            state.is_waited_at = true;
+            state = self.opened.wait(state).unwrap();
+        }
+        state.passes = state.passes.map(|passes| passes - 1);
+    }
+
+    fn allow(&self, passes: Option<usize>) {
+        *self.state.lock().unwrap() = GateState { passes, is_waited_at: false };
+        self.opened.notify_all();
+    }
+}
+
+impl TestClock {
+    /// A clock whose time passes only by being skipped, and whose reader is stalled.
+    pub(super) fn stalled() -> TestClock {
+        let clock = TestClock::default();
+        clock.0.lock().unwrap().stopped_at = Some(Instant::now());
+        clock.1.allow(Some(0));
+        clock
+    }
+}
 
 #[derive(Default)]
 struct Offsets {
@@ -25,11 +67,13 @@ struct Offsets {
 
 impl Clock for TestClock {
     fn now(&self) -> Instant {
+        self.1.pass();
         let offsets = self.0.lock().unwrap();
         offsets.stopped_at.unwrap_or_else(Instant::now) + offsets.monotonic
     }
 
     fn unix_now(&self) -> Nanos {
+        self.1.pass();
         unix_now() + nanos(self.0.lock().unwrap().wall)
     }
 
@@ -52,6 +96,23 @@ impl Running {
         offsets.waker.iter().for_each(Waker::wake);
         drop(offsets);
         self.wait("the skipped time", |_| self.clock.0.lock().unwrap().to_skip.is_none());
+    }
+
+    /// Lets the reader run until it has asked for the time this often, and stalls it there.
+    pub(super) fn advance(&self, passes: usize) {
+        let mut offsets = self.clock.0.lock().unwrap();
+        offsets.to_skip = Some(Duration::MAX);
+        offsets.waker.iter().for_each(Waker::wake);
+        drop(offsets);
+
+        self.clock.1.allow(Some(passes));
+        self.wait("the stall", |_| self.clock.1.state.lock().unwrap().is_waited_at);
+        self.clock.0.lock().unwrap().to_skip = None;
+    }
+
+    /// Ends a stall.
+    pub(super) fn release(&self) {
+        self.clock.1.allow(None);
     }
 
     /// Stops the clock at a time at which the reader has no timer that is due soon.

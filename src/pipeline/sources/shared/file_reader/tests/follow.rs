@@ -9,6 +9,17 @@ use crate::pipeline::sources::shared::path_patterns::PathPatterns;
 
 /// Follows a pattern like the `file` source, with a clock that [`Running::skip_millis`] moves.
 pub(super) fn follow(dir: &Path, pattern: &str, saved: HashMap<String, SavedPartition>) -> Running {
+    follow_with(dir, pattern, saved, clock::TestClock::default(), |sender| sender)
+}
+
+/// Like [`follow`], with this clock and a changed sender.
+pub(super) fn follow_with(
+    dir: &Path,
+    pattern: &str,
+    saved: HashMap<String, SavedPartition>,
+    clock: clock::TestClock,
+    adapt: impl FnOnce(SourceSender) -> SourceSender + Send + 'static,
+) -> Running {
     let (given, patterns) = (Settings { node: &node(&paths(&[pattern])), dir }, [pattern.to_owned()]);
     let paths = PathPatterns::from_settings(&given, &mut Diags::default(), &patterns, &[]);
     let provider = Box::new(GlobPaths {
@@ -18,9 +29,10 @@ pub(super) fn follow(dir: &Path, pattern: &str, saved: HashMap<String, SavedPart
         docker_metadata: false,
         options: Default::default(),
     });
-    let clock = Arc::<clock::TestClock>::default();
+    let clock = Arc::new(clock);
     let readers_clock = clock.clone();
     let read = move |sender: SourceSender, shutdown: Shutdown, handle: tokio::runtime::Handle| {
+        let sender = adapt(sender);
         let cx = TailContext::new(&sender, &*readers_clock, RunMode::default(), 1 << 20);
         serve(provider, "", &cx, false, shutdown, &handle)
     };

@@ -488,6 +488,7 @@ fn replay_across_renames_within_the_pattern_repeats_the_same_records() {
     let mut first = run.stop();
     // Only the first line was acked. The renamed files' start positions are saved regardless.
     first.saved.extend(acked);
+    add_journal(&mut first.saved, &first.file_starts);
     rotate(3);
 
     let run = follow(dir.path(), "conn*.log", first.saved.clone());
