@@ -105,6 +105,7 @@ mod platform;
 mod pod_lives;
 mod podman_events;
 mod podman_rotation;
+mod positions;
 mod prometheus;
 mod proxy;
 mod pushdown;

@@ -27,11 +27,13 @@ use super::tap::TapServer;
 use super::{EngineOptions, EngineState, RunOutcome, StartError, threads};
 
 mod downstream;
+mod kill_marker;
 mod opening;
 mod stop_steps;
 mod supervisor;
 
 use downstream::DownstreamContext;
+use kill_marker::KillMarker;
 use opening::{OpenRun, RunInput};
 use stop_steps::StopSteps;
 use supervisor::{SourceEnd, Supervisor, ThreadReport};
@@ -68,11 +70,12 @@ fn start(
         opening::open(plan, options, stop, context)?;
     let handle = runtime.handle();
 
-    let mut tap_server = None;
+    let (mut tap_server, mut kill_marker) = (None, None);
     if let Some(dir) = shared.options.data_dir()
         && !shared.is_downstream
     {
         tap_server = TapServer::start(&shared.tap, dir, &handle);
+        kill_marker = KillMarker::set(dir, &input);
     }
     // Save each sink's initial state before sending, as the baseline for the first replay.
     shared.save();
@@ -98,6 +101,7 @@ fn start(
         lanes,
         downstream_outcomes,
         tap_server,
+        kill_marker,
         shared,
         runtime,
     })

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
+use super::kill_marker::KillMarker;
 use super::stop_steps::StopSteps;
 use super::{DetachedRuntime, Lane, downstream};
 use crate::base::telemetry::account::LossCause;
@@ -63,6 +64,7 @@ pub(super) struct Supervisor<'a> {
     pub(super) lanes: Vec<Lane>,
     pub(super) downstream_outcomes: downstream::Outcomes,
     pub(super) tap_server: Option<TapServer>,
+    pub(super) kill_marker: Option<KillMarker>,
     pub(super) shared: Arc<EngineState>,
     /// The last field, so that it is dropped after the sinks that use it.
     pub(super) runtime: DetachedRuntime,
@@ -171,8 +173,8 @@ impl Supervisor<'_> {
         outcome.split = shared.options.progress.split.get();
         outcome.unreadable = shared.options.progress.read.failed.get();
         outcome.account = shared.options.progress.to_account();
-        // Once the directory is unlocked, the socket belongs to the next run.
-        drop(self.tap_server);
+        // Once the directory is unlocked, the socket and the marker belong to the next run.
+        drop((self.tap_server, self.kill_marker));
         if let Some(checkpointer) = &shared.checkpointer {
             checkpointer.release();
         }
