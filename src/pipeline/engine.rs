@@ -19,6 +19,7 @@ mod open_sinks;
 mod options;
 mod partition_observer;
 mod partition_state;
+mod renamed_sources;
 mod replay_filter;
 mod run;
 mod save_failure;
@@ -128,9 +129,9 @@ pub enum StartError {
     /// The data directory cannot be used.
     #[error("data directory")]
     Store(#[from] DataDirError),
-    /// The state that a file names belongs to a pipeline with other sources.
+    /// The state that a file names belongs to another file.
     #[error(
-        "the state `{name}` belongs to {owner}, which has other sources; choose another `name:`, or remove {} to take it over",
+        "the state `{name}` belongs to {owner}; choose another `name:`, or remove {} to take it over",
         record.display()
     )]
     NameTaken {

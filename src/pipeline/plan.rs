@@ -93,6 +93,11 @@ pub struct PlannedStage {
     pub schema: Schema,
 }
 
+/// The start of the keys of a source's own stages.
+pub(crate) fn source_stage_path(source: &str) -> String {
+    format!("source:{source}")
+}
+
 /// See [`PlannedStage::key`].
 fn stage_key(path: &str, kind: &str, ordinal: usize, settings: &str) -> String {
     format!("{path}/{kind}/{ordinal}/{:016x}", xxhash_rust::xxh3::xxh3_64(settings.as_bytes()))

@@ -540,15 +540,15 @@ fn rows_of_a_renamed_sink_are_reported_and_kept_until_it_returns() {
         format!("    http: {{ url: '{url}/rows' }}\n    delivery: {{ retry_most: 50ms }}\n    spool: false\n")
     };
     let aggregate = "window: 10s, by: user, lateness: 0s, idle: 200ms";
-    let first = pipeline(dir.path(), "first.yaml", aggregate, &(sink(&web.url()) + "shutdown: 1s\n"));
+    let first = pipeline(dir.path(), "app.yaml", aggregate, &(sink(&web.url()) + "shutdown: 1s\n"));
     let run = |pipeline: &str| mcpp(["run", pipeline, "--data-dir"]).args([dir.path().join("data")]);
     let port = port();
     let process = run(&first).args(["--api", &format!("127.0.0.1:{port}")]).start();
     wait_until("rows of all windows", || get(port, "/metrics").is_some_and(|text| has_emitted(&text, 30)));
     process.stop().assert_code(3);
-    let renamed = pipeline(dir.path(), "renamed.yaml", aggregate, "    blackhole: {}\n");
+    let renamed = pipeline(dir.path(), "app.yaml", aggregate, "    blackhole: {}\n");
     let text = std::fs::read_to_string(&renamed).unwrap().replace("  rows:\n", "  other:\n");
-    let renamed = write_file(dir.path(), "renamed.yaml", text);
+    let renamed = write_file(dir.path(), "app.yaml", text);
     for _ in 0..2 {
         let process = run(&renamed).start();
         wait_until("the warning", || process.stderr_so_far().contains("are queued for sink"));
@@ -558,7 +558,7 @@ fn rows_of_a_renamed_sink_are_reported_and_kept_until_it_returns() {
             .assert_stderr_contains("30 events from an aggregating stage are queued for sink `rows`");
     }
     let back = MockServer::start(|_| HttpReply::status(200));
-    let again = pipeline(dir.path(), "again.yaml", aggregate, &sink(&back.url()));
+    let again = pipeline(dir.path(), "app.yaml", aggregate, &sink(&back.url()));
     let process = run(&again).start();
     let taken = || {
         let requests = back.requests();

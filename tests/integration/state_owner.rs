@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use serde_json::{Value, json};
 
 use crate::harness::mock_server::{HttpReply, MockServer};
-use crate::harness::{Mcpp, ProcessOutput, TestDir, mcpp, test_dir, wait_until, write_file};
+use crate::harness::{Mcpp, ProcessOutput, TestDir, append, mcpp, test_dir, wait_until, write_file};
 
 /// A folder with `mcpp.yaml`, `app.log` and a destination of its own.
 struct Project {
@@ -123,10 +123,14 @@ fn a_name_adopts_a_state_unless_another_pipeline_owns_it() {
         new.write_pipeline(Path::new("app.log"), json!({ "name": "mcpp" }));
 
         if owner == FirstOwner::Present {
-            let refused = new.command(&["run", "--once"]).output().assert_code(1);
-            refused.assert_stderr_contains("old/mcpp.yaml, which has other sources");
+            for log in [Path::new("app.log"), &old.folder.join("app.log")] {
+                new.write_pipeline(log, json!({ "name": "mcpp" }));
+                let refused = new.command(&["run", "--once"]).output().assert_code(1);
+                refused.assert_stderr_contains("old/mcpp.yaml; choose another `name:`");
+            }
+            assert!(new.server.requests().is_empty());
 
-            new.write_pipeline(&old.folder.join("app.log"), json!({ "name": "mcpp" }));
+            fs::remove_file(old.data.join("mcpp/owner.json")).unwrap();
         }
         assert!(new.deliver().1.contains(&"INFO a line of old".to_owned()), "{owner:?}");
     }
@@ -214,4 +218,57 @@ fn unrecorded_events_without_a_position_go_only_to_a_source_that_keeps_none() {
 
     assert_eq!(shop.deliver().1, ["INFO a line of shop"]);
     assert_eq!(piped.deliver().1, ["INFO from a pipe"]);
+}
+
+#[test]
+fn a_renamed_file_keeps_its_state_unless_its_destination_is_another() {
+    for has_same_sink in [true, false] {
+        let dir = test_dir();
+        let (shop, other) = (Project::new(&dir, "shop"), Project::new(&dir, "other"));
+        shop.spool();
+        append(shop.folder.join("app.log"), "INFO later\n");
+
+        let receiver = if has_same_sink { &shop } else { &other };
+        let text = fs::read_to_string(shop.folder.join("mcpp.yaml")).unwrap();
+        let text = text.replace(&shop.server.url(), &receiver.server.url()).replace("\"app\"", "\"orders\"");
+        fs::remove_file(shop.folder.join("mcpp.yaml")).unwrap();
+        write_file(&shop.folder, "orders.yaml", text);
+        let deliver = || receiver.deliver_with(shop.command(&["run", "--once", "orders.yaml"]));
+
+        // The first line comes from the spool, or else from the log, but never from both.
+        let (output, sent) = deliver();
+        assert_eq!(sent, ["INFO a line of shop", "INFO later"]);
+        assert_eq!(output.stderr.contains("write `name: mcpp` in"), !has_same_sink, "{}", output.stderr);
+        assert_eq!(deliver().1, [""; 0]);
+    }
+}
+
+#[test]
+fn positions_stay_with_their_logs_however_the_sources_are_named_and_divided() {
+    let dir = test_dir();
+    let shop = Project::new(&dir, "shop");
+    let source = |paths: &[&str]| json!({ "file": { "paths": paths }, "stages": [{ "parse": "auto" }] });
+    let layouts = [
+        json!({ "app": source(&["a.log", "b.log"]) }),
+        json!({ "orders": source(&["a.log", "b.log"]) }),
+        json!({ "all": source(&["?.log"]) }),
+        json!({ "one": source(&["a.log"]), "two": source(&["b.log"]) }),
+        json!({ "one": source(&["b.log"]), "two": source(&["a.log"]) }),
+        json!({ "two": source(&["a.log", "b.log"]) }),
+    ];
+
+    for (turn, sources) in layouts.iter().enumerate() {
+        let sinks = json!({ "logs": { "http": { "url": shop.server.url() } } });
+        write_file(&shop.folder, "mcpp.yaml", json!({ "sources": sources, "sinks": sinks }).to_string());
+        for name in ["a", "b"] {
+            append(
+                shop.folder.join(format!("{name}.log")),
+                format!("2026-05-04T15:00:00Z INFO {name} {turn}\n"),
+            );
+        }
+
+        let (output, mut sent) = shop.deliver();
+        sent.sort();
+        assert_eq!(sent, [format!("a {turn}"), format!("b {turn}")], "{sources}: {}", output.stderr);
+    }
 }

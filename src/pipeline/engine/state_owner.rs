@@ -3,7 +3,9 @@
 //! * A state records its owner in `owner.json`. That file always gets it back, whatever has changed in it.
 //! * Another file without `name:` gets a state of its own, `STEM-2` and so on. It adopts one of its stem only if the owner
 //!   is gone or unrecorded, and the sources match.
-//! * `name:` chooses a state, and so adopts it. It is refused only if the owner exists and reads nothing of the same.
+//! * A renamed file adopts the state whose owner is gone, and had the same sources and sinks.
+//! * `name:` chooses a state, and so adopts it. It is refused while the owner exists, except in the file that `mcpp import`
+//!   has made of that owner.
 //! * A state that no file has claimed stays as it is.
 
 use std::fs;
@@ -13,11 +15,11 @@ use crate::base::telemetry::error_chain;
 use crate::base::wording::count;
 use crate::pipeline::checkpoint::data_dir::{self, DataDirError, is_running};
 use crate::pipeline::checkpoint::locations::pipeline_dirs;
-use crate::pipeline::plan::owner::Owner;
+use crate::pipeline::plan::owner::{Owner, StateClaim};
 use crate::pipeline::plan::{Plan, PlannedSource};
 use crate::pipeline::sinks::shared::delivery::spool::Spool;
 
-use super::StartError;
+use super::{StartError, renamed_sources};
 
 const OWNER_FILE: &str = "owner.json";
 
@@ -52,11 +54,18 @@ impl State {
         self.owner.as_ref().is_some_and(|owner| owner.is_file(Path::new(file)))
     }
 
-    fn may_be_adopted_by(&self, plan: &Plan, claimant: &Owner) -> bool {
+    fn may_be_adopted_by(&self, plan: &Plan, claim: &StateClaim) -> bool {
         match &self.owner {
-            Some(owner) => !owner.exists() && claimant.has_sources_of(owner),
+            Some(owner) => !owner.exists() && claim.has_sources_of(owner),
             None => self.positions_fit(plan),
         }
+    }
+
+    /// A new pipeline may read the logs of a deleted one. It needs all their lines, and none of the spooled events.
+    fn is_of_renamed_file(&self, claim: &StateClaim) -> bool {
+        let is_same =
+            |owner: &Owner| claim.has_sinks_of(owner) && claim.has_sources_of(owner) && !owner.exists();
+        self.owner.as_ref().is_some_and(is_same) && !is_running(&self.home, &self.name)
     }
 
     /// Without a record, the positions are the only trace of the sources. Those of a removed source stay, so one that fits
@@ -93,14 +102,16 @@ pub fn state_name(dir: &Path, plan: &Plan) -> Result<String, StartError> {
     let Some(claim) = &plan.claim else { return Ok(plan.name.clone()) };
     let claimant = &claim.owner;
     if claim.is_named {
-        check_name(&dir.join(&plan.name), &plan.name, claimant)?;
+        check_name(&dir.join(&plan.name), &plan.name, claim)?;
         return Ok(plan.name.clone());
     }
 
     let states = State::read_all(dir);
     let of_stem = || states.iter().filter(|state| state.is_of_stem(&plan.name, &claimant.file));
-    let own = of_stem().find(|state| state.belongs_to(&claimant.file));
-    if let Some(state) = own.or_else(|| of_stem().find(|state| state.may_be_adopted_by(plan, claimant))) {
+    let own = of_stem().chain(&states).find(|state| state.belongs_to(&claimant.file));
+    let moved = || of_stem().find(|state| state.may_be_adopted_by(plan, claim));
+    let renamed = || states.iter().find(|state| state.is_of_renamed_file(claim));
+    if let Some(state) = own.or_else(moved).or_else(renamed) {
         return Ok(state.name.clone());
     }
 
@@ -113,9 +124,10 @@ pub fn state_name(dir: &Path, plan: &Plan) -> Result<String, StartError> {
     Ok(name)
 }
 
-fn check_name(home: &Path, name: &str, claimant: &Owner) -> Result<(), StartError> {
+fn check_name(home: &Path, name: &str, claim: &StateClaim) -> Result<(), StartError> {
     let Some(owner) = read_owner(home) else { return Ok(()) };
-    if !owner.exists() || owner.is_file(Path::new(&claimant.file)) || claimant.shares_a_source_with(&owner) {
+    let is_imported = || claim.shares_a_source_with(&owner) && owner.is_filebeat_file();
+    if !owner.exists() || owner.is_file(Path::new(&claim.owner.file)) || is_imported() {
         return Ok(());
     }
     Err(StartError::NameTaken { name: name.to_owned(), owner: owner.file, record: home.join(OWNER_FILE) })
@@ -134,6 +146,8 @@ pub(super) fn record(home: &Path, name: &str, plan: &Plan) -> Result<(), DataDir
     if earlier.as_ref() == Some(&claim.owner) || is_running(home, name) {
         return Ok(());
     }
+    // First, because the new record forgets the earlier sources.
+    renamed_sources::carry_over_positions(home, name, plan, earlier.as_ref())?;
     if let Some(earlier) = earlier.filter(|earlier| earlier.file != claim.owner.file) {
         tracing::info!("continuing with the state of {}, in {}", earlier.file, home.display());
     }
@@ -160,7 +174,8 @@ pub(super) fn report_left_states(dir: &Path, plan: &Plan, is_first_start: bool, 
     for state in State::read_all(dir) {
         let was_own = state.belongs_to(file);
         let has_other_owner = !was_own && state.owner.as_ref().is_some_and(Owner::exists);
-        let is_related = was_own || state.is_of_stem(&stem, file);
+        let has_same_logs = state.owner.as_ref().is_some_and(|owner| claim.shares_a_source_with(owner));
+        let is_related = was_own || has_same_logs || state.is_of_stem(&stem, file);
         let may_be_wanted = is_first_start || is_related;
         if !may_be_wanted
             || has_other_owner

@@ -15,8 +15,10 @@ use super::explain::PlanExplanation;
 use super::file_conflicts;
 use super::filebeat::{self, FilebeatReader};
 use super::files::{LoadError, PipelineText, read_files};
-use super::owner::{Owner, StateClaim};
-use super::{Branch, Plan, PlannedSource, PlannedStage, RunSettings, StageInputs, stage_key};
+use super::owner::StateClaim;
+use super::{
+    Branch, Plan, PlannedSource, PlannedStage, RunSettings, StageInputs, source_stage_path, stage_key,
+};
 use super::{hinted_input, pushdown, routes, source_scope, web};
 use crate::base::config::document::{self, Node, NodeValue};
 use crate::base::config::expand::{Secrets, VariableLookup, expand};
@@ -251,10 +253,7 @@ impl BuildContext {
             watch: StepWatch::default(),
         };
         let mut plan = builder.assemble(&shape, stem);
-        plan.claim = file.map(|file| StateClaim {
-            owner: Owner::new(file, &shape.sources, &plan.sources),
-            is_named: shape.run.name.is_some(),
-        });
+        plan.claim = file.map(|file| StateClaim::new(file, &shape, &plan.sources));
         let mut web = shape.web.as_ref().map(|node| {
             let settings = shape.run.web.clone().unwrap_or_default();
             WebConfig::build(settings, &Settings { node, dir: folder }, builder.diags)
@@ -559,7 +558,7 @@ impl PlanBuilder<'_> {
                 own.set_labels(kind.name);
             }
             let mut chain = StageChain::new(own);
-            self.add_stages(&mut chain, &format!("source:{}", entry.name), &entry.stages, Placement::Shared);
+            self.add_stages(&mut chain, &source_stage_path(&entry.name), &entry.stages, Placement::Shared);
             outputs.push(chain.output().clone());
             inputs.push(chain.input);
             stages.extend(chain.stages.into_iter().map(|planned| match entries.len() {
