@@ -1,4 +1,4 @@
-//! The containers that a view for people shows if none is named, and labels do not decide.
+//! The containers that a view shows if none is named, and labels do not decide.
 //!
 //! * These are the Compose project of the working directory, or else the containers that look like MCP servers.
 //! * Its targets add to `--all`, so labelled containers outside Compose, and those that start later, still join.
@@ -59,7 +59,9 @@ impl InferredSelection {
         if self.projects.is_empty() {
             labelled_and("name", &self.servers)
         } else {
-            let exclude = self.outranked.iter().map(|name| format!("project:{name}")).collect();
+            // A removed container's project may not be listed any more.
+            let exclude =
+                vec![format!("project:!{}", Vec::from_iter(self.projects.iter().cloned()).join(","))];
             Selection { exclude, ..labelled_and("project", &self.projects) }
         }
     }

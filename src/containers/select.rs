@@ -110,6 +110,8 @@ enum Target {
     Pod(String),
     Service(String),
     Project(String),
+    /// `project:!a,b`: any Compose project but these.
+    OtherProject(Vec<String>),
     /// Unresolved: matches a name, template, group or id.
     Unresolved(String),
 }
@@ -125,6 +127,7 @@ impl fmt::Display for Target {
             Target::Pod(name) => write!(f, "pod:{name}"),
             Target::Service(name) => write!(f, "service:{name}"),
             Target::Project(name) => write!(f, "project:{name}"),
+            Target::OtherProject(names) => write!(f, "project:!{}", names.join(",")),
             Target::Glob(pattern) => write!(f, "{pattern}"),
             Target::Unresolved(word) => f.write_str(word),
         }
@@ -141,7 +144,10 @@ impl Target {
             "template" => Some(Target::Template(word.to_owned())),
             "group" => Some(Target::Group(word.to_owned())),
             "service" => Some(Target::Service(word.to_owned())),
-            "project" => Some(Target::Project(word.to_owned())),
+            "project" => Some(match word.strip_prefix('!') {
+                Some(names) => Target::OtherProject(names.split(',').map(str::to_owned).collect()),
+                None => Target::Project(word.to_owned()),
+            }),
             "pod" => Some(Target::Pod(word.to_owned())),
             _ => None,
         }
@@ -156,6 +162,9 @@ impl Target {
                 let is_leftover =
                     deployment.state == ContainerState::Exited && compose::is_one_off(deployment);
                 deployment.project.as_ref() == Some(name) && !is_leftover
+            }
+            Target::OtherProject(names) => {
+                deployment.project.as_ref().is_some_and(|own| !names.contains(own))
             }
             Target::Glob(pattern) => matches_glob(deployment, pattern),
             Target::Id(start) => deployment.id.starts_with(start.as_str()),
