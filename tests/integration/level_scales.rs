@@ -96,17 +96,17 @@ fn a_log_that_counts_upwards_has_no_errors() {
 }
 
 #[test]
-fn a_guess_is_said_and_fails_a_check_only_if_it_may_hide_an_error() {
+fn a_guess_is_said_and_fails_a_check() {
     for (log, is_guess, code) in [
         (r#"{"time":1773111600,"priority":3,"msg":"job queued"}"#.to_owned(), true, 4),
         (r#"{"time":1773111600,"PRIORITY":"3","MESSAGE":"down"}"#.to_owned(), false, 4),
         (log_of(&[4, 5, 6, 7]), false, 0),
-        (log_of(&[4, 5]), true, 0),
-        (log_of(&[0, 1, 1]), true, 0),
+        (log_of(&[4, 5]), true, 1),
+        (log_of(&[0, 1, 1]), true, 1),
         (log_of(&[6, 1]), false, 4),
         (log_of(&[1, 6]), true, 1),
         (log_of(&[2, 6]), false, 1),
-        (log_of(&[0, 1, 2]), true, 0),
+        (log_of(&[0, 1, 2]), true, 1),
         // Upwards the 4 is an error, and downwards the 1.
         (log_of(&[1, 4]), true, 1),
         (log_of(&[vec![1; 30], vec![6, 0]].concat()), true, 1),

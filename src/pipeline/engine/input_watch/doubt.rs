@@ -36,8 +36,8 @@ pub(super) enum Suspicion {
     Always,
     /// If its log has a level in most records, which `parse` does not find.
     IfLevelsAreUnread,
-    /// Unless its log is clean on a scale that counts upwards.
-    UnlessUpwards,
+    /// Unless its log shows syslog's scale later.
+    UnlessSyslog,
 }
 
 impl Doubt {
@@ -70,10 +70,10 @@ impl Doubt {
     /// The levels that a row may really have. None are known if the doubt is about another field.
     pub(super) fn possible_levels(self, batch: &Batch, at: usize) -> Vec<Level> {
         match self {
-            Doubt::UnmarkedError | Doubt::EnvelopedError | Doubt::UnusableLevel | Doubt::GuessedScale => {
+            Doubt::UnmarkedError | Doubt::EnvelopedError | Doubt::UnusableLevel => {
                 vec![Level::Error, Level::Fatal]
             }
-            Doubt::AmbiguousScale => vec![Level::Fatal],
+            Doubt::AmbiguousScale | Doubt::GuessedScale => Level::ALL.to_vec(),
             Doubt::Unsplit => levels_behind_carriage_returns(batch, at),
             Doubt::UnusableTime | Doubt::UnusableDuration | Doubt::OddDuration => Vec::new(),
         }
@@ -88,7 +88,7 @@ impl Doubt {
         };
         match self {
             Doubt::UnusableLevel if low_digit(batch.text.stored(batch.rows[at].raw)).is_some() => {
-                Some(Suspicion::UnlessUpwards)
+                Some(Suspicion::Always)
             }
             Doubt::UnusableLevel
                 if stated_values(batch, at, is_level).any(|value| may_mean_error(batch, value)) =>
@@ -96,11 +96,12 @@ impl Doubt {
                 Some(Suspicion::Always)
             }
             Doubt::UnmarkedError | Doubt::EnvelopedError | Doubt::UnusableLevel => of_text(),
-            Doubt::AmbiguousScale => Some(Suspicion::UnlessUpwards),
-            Doubt::GuessedScale => None,
-            Doubt::Unsplit | Doubt::UnusableTime | Doubt::UnusableDuration | Doubt::OddDuration => {
-                Some(Suspicion::Always)
-            }
+            Doubt::GuessedScale => Some(Suspicion::UnlessSyslog),
+            Doubt::AmbiguousScale
+            | Doubt::Unsplit
+            | Doubt::UnusableTime
+            | Doubt::UnusableDuration
+            | Doubt::OddDuration => Some(Suspicion::Always),
         }
     }
 
@@ -191,7 +192,7 @@ impl Doubt {
 }
 
 /// A level that is written as one digit.
-pub(super) fn level_digit(batch: &Batch, at: usize) -> Option<u8> {
+fn level_digit(batch: &Batch, at: usize) -> Option<u8> {
     match batch.assigned_value(at, Field::LEVEL_TEXT) {
         Value::Text([digit @ b'0'..=b'9']) | Value::Escaped([digit @ b'0'..=b'9']) => Some(digit - b'0'),
         _ => None,

@@ -1,6 +1,5 @@
 //! What a whole log shows about its levels, which decides whether a doubtful record fails a check.
 
-use super::doubt::{Suspicion, level_digit};
 use super::error_mark::{Place, place_of_error, place_of_harmless_level};
 use crate::base::event::{Batch, RowFlags};
 
@@ -15,24 +14,14 @@ pub(super) struct LevelEvidence {
     harmless: u64,
     /// Whether `parse` has found a level in any record.
     has_read_levels: bool,
-    /// Whether a level was 0 or 1.
-    has_lowest_digit: bool,
-    /// Whether a level was a digit from 4 on. An upward scale has errors there, or has ended.
-    has_high_digit: bool,
 }
 
 impl LevelEvidence {
     pub(super) fn add(&mut self, batch: &Batch) {
         self.has_read_levels |= batch.counts.with_level > 0;
-        let has_digits = batch.level_scales.has_guessed || batch.level_scales.has_syslog;
 
-        for (at, row) in batch.rows.iter().enumerate().filter(|(_, row)| !row.flags.has(RowFlags::EMITTED)) {
-            if row.level.is_none() {
-                self.add_unread(batch.text.stored(row.raw));
-            } else if has_digits && let Some(digit) = level_digit(batch, at) {
-                self.has_lowest_digit |= digit <= 1;
-                self.has_high_digit |= digit >= 4;
-            }
+        for row in batch.rows.iter().filter(|row| row.level.is_none() && !row.flags.has(RowFlags::EMITTED)) {
+            self.add_unread(batch.text.stored(row.raw));
         }
     }
 
@@ -49,17 +38,8 @@ impl LevelEvidence {
         }
     }
 
-    /// Whether a suspicion holds, as far as the log has been read.
-    pub(super) fn confirms(&self, suspicion: Suspicion) -> bool {
-        match suspicion {
-            Suspicion::Always => true,
-            Suspicion::IfLevelsAreUnread => self.has_unread_levels(),
-            Suspicion::UnlessUpwards => !self.has_lowest_digit || self.has_high_digit,
-        }
-    }
-
     /// Whether the names in the unread records are their levels, and not the words of a banner.
-    fn has_unread_levels(&self) -> bool {
+    pub(super) fn has_unread_levels(&self) -> bool {
         let named = self.errors + self.harmless;
         if 2 * named <= self.unread {
             return false;

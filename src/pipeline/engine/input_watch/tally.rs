@@ -167,7 +167,9 @@ impl Tally {
     /// Withdraws the guesses that a log has since confirmed.
     fn withdraw_guesses(&self, batch: &Batch) {
         if batch.level_scales.has_syslog && !batch.level_scales.has_guessed {
-            self.lock().found.remove(&(batch.partition.name.clone(), Doubt::GuessedScale));
+            let mut logs = self.lock();
+            logs.found.remove(&(batch.partition.name.clone(), Doubt::GuessedScale));
+            logs.suspects.remove(&(batch.partition.name.clone(), Suspicion::UnlessSyslog));
         }
     }
 
@@ -212,8 +214,11 @@ impl Tally {
     pub(super) fn affects_check(&self) -> bool {
         let logs = self.lock();
         self.affects_check.load(Ordering::Relaxed)
-            || logs.suspects.iter().any(|(log, suspicion)| {
-                logs.evidence.get(log).is_some_and(|shown| shown.confirms(*suspicion))
+            || logs.suspects.iter().any(|(log, suspicion)| match suspicion {
+                Suspicion::Always | Suspicion::UnlessSyslog => true,
+                Suspicion::IfLevelsAreUnread => {
+                    logs.evidence.get(log).is_some_and(LevelEvidence::has_unread_levels)
+                }
             })
     }
 
