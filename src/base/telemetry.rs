@@ -7,6 +7,7 @@
 //!   one, so a scrape always sees a boundary.
 
 pub mod account;
+pub mod coverage;
 pub mod failpoint;
 pub mod follow_status;
 pub mod health;
@@ -45,10 +46,8 @@ pub struct Progress {
     pub in_period: Counter,
     /// Events that it has kept although they have no time.
     pub untimed: Counter,
-    /// Exports that are known to lack records or their lines.
-    pub incomplete_exports: Counter,
-    /// Those of them that lack records.
-    pub paged_exports: Counter,
+    /// The time that the inputs can vouch for.
+    pub coverage: coverage::InputCoverage,
     /// How each log that is no plain one is read, by its name.
     pub layouts: Mutex<std::collections::BTreeMap<String, String>>,
     /// The times outside that range.

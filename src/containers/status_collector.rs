@@ -33,7 +33,7 @@ pub const MAX_CONCURRENCY: usize = 256;
 pub const EVENT_HISTORY: Nanos = 7 * DAY;
 
 /// Docker retains 256 events, including those of networks and volumes. A shorter history begins at the engine's start.
-const FULL_HISTORY: usize = 128;
+pub(crate) const FULL_HISTORY: usize = 128;
 
 /// Timeout for reading past events. The stream stays open if the local clock is ahead of the engine's.
 const EVENTS_TIMEOUT: Duration = Duration::from_secs(3);

@@ -74,6 +74,11 @@ pub struct PlannedSource {
 }
 
 impl PlannedSource {
+    /// Whether it reads files or standard input.
+    pub fn is_recording(&self) -> bool {
+        matches!(self.kind, "file" | "stdin")
+    }
+
     /// The backend and the selection of deployments that it follows.
     pub fn containers(&self) -> Option<(&EngineChoice, &Selection)> {
         use crate::pipeline::sources::{docker, kubernetes};

@@ -9,7 +9,6 @@ use super::inputs::{Input, Inputs};
 use super::outcome::ReadOutcome;
 use super::period::Period;
 use super::planned_read::ReadOptions;
-use crate::base::wording::count;
 use crate::pipeline::engine::Extent;
 use crate::pipeline::engine::input_watch::UnseenSignal;
 use crate::pipeline::expr::Expr;
@@ -25,24 +24,8 @@ impl ReadOutcome {
         let Some(watch) = &self.watch else { return Vec::new() };
         let mut obstacles = watch.gate_obstacles();
 
-        if self.progress.paged_exports.get() > 0 {
-            obstacles.push(
-                "an export is only a part of its log service's answer; export all pages, and join them in one file in their order"
-                    .to_owned(),
-            );
-        }
-        if self.progress.incomplete_exports.get() > self.progress.paged_exports.get()
-            && watch.gate_reads_text()
-        {
-            obstacles
-                .push("an export has records without their lines; export the field `message` too".to_owned());
-        }
-        let without_log = self.progress.read.without_log.get();
-        if without_log > 0 {
-            let containers = count(without_log, "selected container");
-            obstacles.push(format!(
-                "there is no log of {containers}; use a log driver that can be read, or select only the others"
-            ));
+        if watch.gate().is_some_and(|gate| self.completeness.may_hide_match(gate)) {
+            obstacles.push("a record that the input lacks may match".to_owned());
         }
         obstacles
     }

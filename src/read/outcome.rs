@@ -1,10 +1,12 @@
-//! The judgement how complete a read was.
+//! The end of a read: its account, and the notes for its answer.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
 
+use super::completeness::{Completeness, Effect};
 use crate::base::telemetry::Progress;
 use crate::base::telemetry::account::{Loss, LossCause};
+use crate::base::telemetry::coverage::HoleCause;
 use crate::base::wording::count;
 use crate::pipeline::engine::RunOutcome;
 use crate::pipeline::engine::exit_code::{Ending, FinalAccount, Shortfall};
@@ -14,6 +16,8 @@ use crate::pipeline::engine::input_watch::{InputWatch, RowAccount};
 pub struct ReadOutcome {
     /// The engine's account.
     pub run: RunOutcome,
+    /// How much of the period the inputs cover.
+    pub completeness: Completeness,
     /// The final counters.
     pub progress: Arc<Progress>,
     pub(super) watch: Option<Arc<InputWatch>>,
@@ -23,8 +27,13 @@ pub struct ReadOutcome {
 impl ReadOutcome {
     /// The account of the read.
     pub fn to_final_account(&self, ending: Ending) -> FinalAccount {
+        self.to_account_without(ending, None)
+    }
+
+    fn to_account_without(&self, ending: Ending, excused: Option<&HoleCause>) -> FinalAccount {
         let mut account = self.run.to_final_account(ending).without_next_run();
-        account.add_if(self.unreachable_engines > 0, Shortfall::Loss);
+        let has_loss = self.completeness.holes_from(Effect::Loss).any(|hole| Some(&hole.cause) != excused);
+        account.add_if(has_loss || self.unreachable_engines > 0, Shortfall::Loss);
         account
     }
 
@@ -34,7 +43,7 @@ impl ReadOutcome {
         if self.progress.read.without_log.get() >= containers as u64 {
             return FinalAccount::new(Ending::Finished);
         }
-        self.to_final_account(Ending::Finished)
+        self.to_account_without(Ending::Finished, Some(&HoleCause::NoLog))
     }
 
     /// Whether no record was read. After a loss, a result would then show an unknown count as 0.
@@ -64,11 +73,6 @@ impl ReadOutcome {
     /// The number of gaps that the readers have found.
     pub fn gaps(&self) -> u64 {
         self.progress.read.gaps.get()
-    }
-
-    /// Whether an export is known to lack records.
-    pub fn has_incomplete_export(&self) -> bool {
-        self.progress.incomplete_exports.get() > 0
     }
 
     /// The reasons why a result may say less than it seems to.

@@ -1,5 +1,7 @@
 //! The time range of a read.
 
+use std::ops::RangeInclusive;
+
 use serde_json::{Map, Value, json};
 
 use crate::base::config::units::parse_time_bound;
@@ -36,6 +38,11 @@ impl Period {
             }
             _ => Ok(period),
         }
+    }
+
+    /// Its times.
+    pub fn to_range(self) -> RangeInclusive<Nanos> {
+        self.since.unwrap_or(Nanos::MIN)..=self.until.unwrap_or(Nanos::MAX)
     }
 
     /// The stage that keeps the records of this period; `None` if that is all.

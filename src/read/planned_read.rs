@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
+use super::completeness::Completeness;
 use super::outcome::ReadOutcome;
+use super::period::Period;
 use super::s3::Download;
 use super::seek::Seek;
 use crate::base::config::report::Report;
@@ -51,6 +53,8 @@ pub(super) struct ReadContext {
     /// `None` reads exports as they are.
     pub exports: Option<ExportOptions>,
     pub question: Question,
+    /// The period for which the inputs must vouch; `None` if they are not asked.
+    pub covered: Option<Period>,
     pub seek: Seek,
     pub has_deployments: bool,
     /// See [`Reading::takes_records_alone`].
@@ -96,6 +100,7 @@ impl PlannedRead {
         let ReadContext {
             exports,
             mut question,
+            covered,
             unreachable_engines,
             downloads,
             seek,
@@ -103,6 +108,13 @@ impl PlannedRead {
             ..
         } = self.context;
         let temporary = downloads.iter().map(|download| download.dir().to_owned()).collect();
+        // The last events do not depend on the start of a log.
+        let covered = covered.filter(|_| seek.tail.is_none());
+        if let Some(period) = covered {
+            options.progress.coverage.ask(period.to_range());
+        }
+        // A file or a pipe is all that the user has named, so it vouches for itself.
+        let backends = self.plan.sources.iter().filter(|source| !source.is_recording()).count() as u64;
         let backlog_limit = seek.into_limit(&self.plan, temporary, stop.subscribe());
         question.is_live = options.extent == Extent::Follow && options.explains_input;
         let is_watched = options.explains_input || question.check.is_some();
@@ -128,6 +140,8 @@ impl PlannedRead {
             progress: options.progress.clone(),
         };
         let run = engine::run(self.plan, engine_options, stop)?;
-        Ok(ReadOutcome { run, progress: options.progress, watch, unreachable_engines })
+        let completeness =
+            Completeness::judge(&options.progress.coverage, backends, covered.unwrap_or_default());
+        Ok(ReadOutcome { run, completeness, progress: options.progress, watch, unreachable_engines })
     }
 }

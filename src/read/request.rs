@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use super::background::LogReader;
 use super::period::Period;
 use super::planned_read::{LogReadError, PlannedRead, ReadContext};
+use super::resent_events::ResentEvents;
 use super::seek::{self, TailSearch};
 use crate::base::config::flag_sources::FlagSources;
 use crate::base::config::report::Report;
@@ -19,7 +20,7 @@ use crate::base::metrics::MetricsSnapshot;
 use crate::pipeline::engine::Extent;
 use crate::pipeline::expr::{Expr, fields_of};
 use crate::pipeline::plan::web::SharedStages;
-use crate::pipeline::plan::{CheckOptions, Plan, PlannedStage};
+use crate::pipeline::plan::{CheckOptions, Plan, PlannedSource, PlannedStage};
 use crate::pipeline::sinks::shared::metric_sink::MetricSink;
 use crate::pipeline::sinks::shared::{AnySink, SendError, SummarySink};
 use crate::pipeline::skipping::field_need::FieldNeed;
@@ -202,6 +203,18 @@ impl LogRequest {
         self.needs_period(period).stages(period.to_stage())
     }
 
+    /// Asks the inputs to vouch for a period. Without that, the outcome leaves unknown what containers' logs cover.
+    pub fn covering(mut self, period: Period) -> LogRequest {
+        self.context.covered = Some(period);
+        self
+    }
+
+    /// Declares that the caller summarises the records, so the outcome has the losses that the logs themselves report.
+    pub fn summarising(mut self) -> LogRequest {
+        self.context.question.is_summary = true;
+        self
+    }
+
     /// Drops the records that fail the condition of `--where`, if there is one.
     pub fn matching(mut self, condition: Option<&str>) -> LogRequest {
         let Some(condition) = condition else { return self };
@@ -372,6 +385,7 @@ impl LogRequest {
             let stage = Stage::Map(stage);
             plan.stages.insert(at, PlannedStage { kind: "select", key: "main/select".into(), stage, schema });
         }
+        drop_resent_events(&mut plan);
         for (name, own) in self.sinks {
             let at = plan.branches.iter().position(|branch| branch.name == name);
             let mut branch = plan.branches.remove(at.expect("a valid plan has a branch per sink"));
@@ -381,6 +395,19 @@ impl LogRequest {
         let warnings = if self.reports_warnings { checked.report } else { Report::default() };
         Ok(PlannedRead { plan, warnings, context })
     }
+}
+
+/// Lets an archive's events pass once. `extract` shows which records are exported ones.
+fn drop_resent_events(plan: &mut Plan) {
+    if !plan.sources.iter().any(PlannedSource::is_recording) {
+        return;
+    }
+    let Some(extract) = plan.stages.iter().position(|planned| planned.kind == "extract") else { return };
+
+    let schema = plan.stages[extract].schema.clone();
+    let stage = Stage::Map(Box::new(ResentEvents::default()));
+    plan.stages
+        .insert(extract + 1, PlannedStage { kind: "resent", key: "main/resent".into(), stage, schema });
 }
 
 /// A sink that keeps the latest metrics.

@@ -56,10 +56,11 @@ fn without_labels_each_command_names_the_likely_servers() {
         .assert_stderr_contains("select them: mcpp metrics shop; the label mcpp.collect=true");
     let listed = run(&["list"]).assert_stderr_contains("showing 1 likely MCP server");
     assert!(listed.text().contains("shop") && !listed.text().contains("db"), "{}", listed.text());
-    run(&["list", "--format", "json"]).assert_no_stderr();
+    run(&["list", "--format", "json"]).assert_stderr_contains("showing 1 likely MCP server");
     assert!(run(&[]).text().contains("1 of 2 containers may be MCP servers"));
-    let report =
-        run(&["doctor", "--format", "json"]).assert_stderr_contains("look like MCP servers").json_document();
+    let report = run(&["doctor", "--format", "json"])
+        .assert_stderr_contains("showing 1 likely MCP server")
+        .json_document();
     assert_eq!(
         Vec::from_iter(report["deployments"].as_array().unwrap().iter().map(|one| &one["deployment"])),
         ["shop"]
@@ -101,7 +102,7 @@ fn a_folders_project_outranks_the_labels_of_another() {
         assert_eq!(read_by(&[command, &["--all"]].concat()), ["local", "single"], "{command:?}");
         assert_eq!(
             read_by(&[command, &["--all", "--format=json"]].concat()),
-            ["foreign", "single"],
+            ["local", "single"],
             "{command:?}"
         );
     }

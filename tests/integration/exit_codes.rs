@@ -158,7 +158,7 @@ fn engine(status: u16) -> MockEngine {
 }
 
 #[test]
-fn a_container_without_a_log_or_a_removed_one_is_only_mentioned() {
+fn a_container_without_a_log_fails_an_answer_that_does_not_show_it_as_unknown() {
     // 501 is the answer for a log driver that cannot be read, and 404 that for a removed container.
     for (status, code) in [(501, 0), (404, 0), (403, 1)] {
         let (engine, dir) = (engine(status), test_dir());
@@ -167,7 +167,10 @@ fn a_container_without_a_log_or_a_removed_one_is_only_mentioned() {
             [&["logs"], &["analyze"], &["query", "stats count()"], &["metrics"], &["doctor"]];
         for command in commands {
             println!("{status} {command:?}");
-            let done = mcpp(command).args(["--all", &host]).output().assert_code(code);
+            let lacks_log = status == 501 && !matches!(command, ["metrics" | "doctor"]);
+            let done =
+                mcpp(command).args(["--all", &host]).output().assert_code(if lacks_log { 1 } else { code });
+            assert!(!done.text().contains("no gaps"));
             assert!(!done.text().is_empty() && format!("{}{}", done.text(), done.stderr).contains("pay"));
         }
 

@@ -130,7 +130,7 @@ fn every_layout_of_the_sinks_reads_back_with_the_same_calls_servers_and_redeploy
 fn export_that_lacks_records_says_so() {
     let hit = json!({ "_source": { "@timestamp": "2026-03-10T02:00:00Z", "message": "INFO ready" } });
     let page = json!({ "hits": { "total": { "value": 880 }, "hits": [hit, hit] } }).to_string();
-    let part = analyze(&page, &[]).assert_code(0).assert_stderr_contains("2 of the 880 records");
+    let part = analyze(&page, &[]).assert_code(1).assert_stderr_contains("2 of the 880 records");
     assert_eq!(part.json_document()["partial"], true);
     let cut = analyze(&page[..page.rfind("ready").unwrap()], &[])
         .assert_code(1)

@@ -18,6 +18,7 @@ mod commands;
 mod config_errors;
 mod conformance;
 mod conversation;
+mod coverage;
 mod dashboard;
 mod data_dir;
 mod delivery_kill;

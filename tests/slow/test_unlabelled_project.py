@@ -240,15 +240,14 @@ class UnlabelledProject(Case):
         dashboard.kill()
 
     def check_scripts(self) -> None:
-        for command, code, output in [
-            ("list --format json", 0, "[]\n"),
-            ("logs --all --format json", 0, ""),
-            ("logs --all --fail-on 'level >= ERROR'", 1, ""),
-            ("stop --all --force", 0, ""),
-        ]:
+        for command in ["list --format json", "logs --all --format json"]:
             done = self.said(*shlex.split(command))
-            self.assertEqual((done.returncode, done.stdout), (code, output), command)
-            self.assertIn(f"mcpp {command.replace(' --all', '')} --project {self.project}\n", done.stderr)
+            self.assertEqual(done.returncode, 0, command)
+            self.assertIn(self.project, done.stdout, command)
+            self.assertIn(f"showing Compose project {self.project}", done.stderr)
+        done = self.said("stop", "--all", "--force")
+        self.assertEqual((done.returncode, done.stdout), (0, ""))
+        self.assertIn(f"mcpp stop --force --project {self.project}\n", done.stderr)
         self.assertEqual(self.said("logs").returncode, 2)
 
     def test_every_way_to_give_a_command_starts_the_same_one(self) -> None:

@@ -61,6 +61,9 @@ export interface Report {
   records: number;
   unparsed: number;
   partial: boolean;
+  /** Whether every input vouches for all of the period. */
+  whole: boolean;
+  missing?: { text: string }[];
   not_understood?: string[];
   gaps: number;
   first?: string;

@@ -39,7 +39,8 @@ export function warnings({ report, period }: Analysis): Child[] {
         `${server}: ${format.count(errors)} of ${format.plural(requests, `${method} request`)} failed`,
       ),
     ),
-    report.partial && el("p", "warning", "Partial: an input was not read to its end, so records are missing."),
+    report.partial && el("p", "warning", "Partial: records of this period are missing."),
+    ...firstProblems(report.missing ?? [], "missing part", ({ text }) => el("p", "warning", text)),
     report.not_understood &&
       el("p", "warning", `Format not understood, so failures may be missing: ${report.not_understood.join(", ")}`),
   ];
@@ -55,7 +56,7 @@ export function facts({ report, servers }: Analysis, period: string): HTMLElemen
     fact(format.plural(servers.length, "server")),
     fact(format.plural(records, "record")),
     fact(unparsed ? format.plural(unparsed, "damaged line") : "no damaged lines", unparsed > 0),
-    (gaps > 0 || !report.partial) && fact(gaps ? format.plural(gaps, "gap") : "no gaps", gaps > 0),
+    gaps > 0 ? fact(format.plural(gaps, "gap"), true) : fact(report.whole ? "no gaps" : "gaps unknown"),
     outliers > 0 && fact(`${format.plural(outliers, "record")} with a distant time, not in the charts`, true),
   );
 }

@@ -12,6 +12,9 @@ pub const NO_FORMAT: u8 = u8::MAX;
 /// Maximum length of a tool name. MCP allows 128, but some names are prefixed with the server's name.
 pub const NAME_MAX: usize = 256;
 
+/// The key of the number of lines that a relay has dropped.
+pub const DROPPED_LINES: &str = "mcpp.dropped";
+
 /// The member of a proxy's line about a refusal that keeps a client out.
 pub const LOCKED_OUT: &str = "mcpp.locked_out";
 

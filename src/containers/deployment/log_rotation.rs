@@ -9,7 +9,11 @@
 use super::parse_size;
 
 /// The defaults of the driver `local`, from moby's `daemon/logger/local/local.go`.
-const LOCAL: LogRotation = LogRotation { file_bytes: 20 << 20, files: 5, is_compressed: true };
+const LOCAL: LogRotation =
+    LogRotation { file_bytes: 20 << 20, files: 5, is_compressed: true, has_attributes: false };
+
+/// The options that add attributes to each stored line.
+const ATTRIBUTE_OPTIONS: [&str; 5] = ["tag", "labels", "labels-regex", "env", "env-regex"];
 
 /// The limits of a log that rotates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,6 +24,8 @@ pub struct LogRotation {
     pub files: u64,
     /// Whether rotated files are compressed.
     pub is_compressed: bool,
+    /// Whether each stored line has attributes, which the API omits.
+    pub has_attributes: bool,
 }
 
 impl LogRotation {
@@ -54,6 +60,7 @@ impl LogRotation {
             files: option("max-file").and_then(|files| files.parse().ok()).unwrap_or(self.files),
             is_compressed: option("compress")
                 .map_or(self.is_compressed, |flag| flag.starts_with(['t', 'T', '1'])),
+            has_attributes: ATTRIBUTE_OPTIONS.iter().any(|name| option(name).is_some()),
         }
     }
 

@@ -20,8 +20,8 @@ use super::log_queue::{ATOMIC_WRITE, LogQueue};
 use super::scanner::MAX_TOOL_BYTES;
 use crate::base::event::time::TimeWriter;
 use crate::base::event::tool_calls::{
-    ABOUT_INPUT, ARGUMENTS_HASH, DELAY, ERROR_MARK, INFERRED_SESSION, LISTED_TOOLS, LOCKED_OUT, NAME_MAX,
-    NEWER_REVISION, RESULT_HASH, TIMED_OUT, TOLERATED, VIOLATION, session_hash,
+    ABOUT_INPUT, ARGUMENTS_HASH, DELAY, DROPPED_LINES, ERROR_MARK, INFERRED_SESSION, LISTED_TOOLS,
+    LOCKED_OUT, NAME_MAX, NEWER_REVISION, RESULT_HASH, TIMED_OUT, TOLERATED, VIOLATION, session_hash,
 };
 use crate::base::event::{ErrorClass, Nanos, unix_now};
 use crate::base::lexer::escape::escape_into;
@@ -160,9 +160,10 @@ impl CallLog {
         let Some(count) = self.queue.take_dropped() else { return };
         let cause =
             if self.options.file.is_some() { "the file was not writable" } else { "stderr was not read" };
-        let mut line =
-            self.line("warn", &format!("dropped {count} lines because {cause}; the counts are too low"));
-        line.raw("mcpp.dropped", count);
+        // The word "tool" takes the line through the prefilter of a command that counts calls.
+        let message = format!("dropped {count} lines because {cause}; the counts of tool calls are too low");
+        let mut line = self.line("warn", &message);
+        line.raw(DROPPED_LINES, count);
         self.queue.push_report(line.finish(), count);
     }
 

@@ -7,6 +7,7 @@ mod gate_calls;
 mod gate_fields;
 mod gate_fragments;
 mod level_evidence;
+mod loss_marks;
 mod name_likeness;
 mod row_account;
 mod tally;
@@ -19,6 +20,7 @@ use crate::base::event::{Batch, Cell, Column, Field, Row};
 use crate::base::telemetry::Progress;
 use crate::base::text::human::blank_controls;
 use crate::base::wording::count;
+use crate::pipeline::expr::Expr;
 use crate::pipeline::stages::watch::StepWatch;
 use gate_calls::CallWatch;
 pub use gate_calls::UnseenSignal;
@@ -72,6 +74,9 @@ impl InputWatch {
             progress.note_layout(&batch.partition.name, layout);
         }
         self.tally.observe(batch);
+        if self.tally.depends_on_losses() {
+            loss_marks::report(batch, &progress.coverage);
+        }
         if let Some(gate) = self.tally.check() {
             self.gate_fields.observe(batch);
             self.gate_calls.observe(batch);
@@ -166,9 +171,9 @@ impl InputWatch {
         obstacles
     }
 
-    /// Whether the question's check reads the text of records.
-    pub fn gate_reads_text(&self) -> bool {
-        self.gate_reads(|field| field.is_pattern() || field == Field::MESSAGE)
+    /// The question's check.
+    pub fn gate(&self) -> Option<&Expr> {
+        self.tally.check()
     }
 
     fn gate_reads(&self, is_wanted: fn(Field) -> bool) -> bool {

@@ -9,13 +9,16 @@
 //!
 //! [`supervisor`] tracks containers, [`early_open`] opens the log files of new ones, and [`log_files`] supplies the
 //! file reader. [`api_reader`] reads one container through the API, and [`frames`] splits its responses into records.
+//! [`log_start`] and [`forgotten_exits`] find what the engine has deleted before a read.
 
 mod api_reader;
 mod backlog_end;
 mod early_open;
+mod forgotten_exits;
 mod frames;
 mod heartbeat;
 mod log_files;
+mod log_start;
 mod position;
 mod reader_context;
 mod standby;

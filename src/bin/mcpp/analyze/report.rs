@@ -6,9 +6,11 @@ use serde::{Serialize, Serializer};
 
 use mcpp::base::event::time_resolution::DefaultZone;
 use mcpp::base::event::{Nanos, time};
+use mcpp::base::telemetry::coverage::Hole;
 use mcpp::mcp::calls::conversation::starts::ProblemKind;
 use mcpp::mcp::calls::failure_evidence::LoggedCause;
 use mcpp::mcp::calls::tool_lists::ChangeKind;
+use mcpp::read::{Completeness, Effect};
 
 /// A point in time, written as RFC 3339 with nanoseconds, as in an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,8 +34,13 @@ pub struct Report {
     pub records: u64,
     /// Damaged lines, which count nowhere else.
     pub unparsed: u64,
-    /// Whether an input was not read to its end, or is only a part of a log service's answer.
+    /// Whether an input was not read to its end, or lacks records of the period.
     pub partial: bool,
+    /// Whether every input vouches for all of the period, and nothing is missing.
+    pub whole: bool,
+    /// What the inputs lack.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<MissingPart>,
     /// The logs without times and levels, of one huge record, or with records that may have been misread.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub not_understood: Vec<String>,
@@ -101,6 +108,38 @@ pub struct Report {
     /// What a page calls the containers of Compose.
     #[serde(skip)]
     pub short_names: BTreeMap<String, String>,
+}
+
+impl Report {
+    /// Says how whole it is. The readers have found `gaps`, and `has_shortfall` if the read has failed in part.
+    pub fn add_completeness(&mut self, completeness: &Completeness, gaps: u64, has_shortfall: bool) {
+        // The gaps of containers are also records.
+        self.gaps = self.gaps.max(gaps) + completeness.gaps();
+        self.partial = has_shortfall || completeness.is_partial();
+        self.whole = completeness.is_whole() && !self.partial && self.gaps == 0 && self.unparsed == 0;
+
+        let to_part = |hole: &Hole| MissingPart {
+            log: hole.log.clone(),
+            cause: (&hole.cause).into(),
+            before: hole.covered_from().map(Timestamp),
+            text: hole.to_string(),
+        };
+        self.missing = completeness.holes_from(Effect::Mention).map(to_part).collect();
+    }
+}
+
+/// Records that an input lacks.
+#[derive(Debug, Serialize)]
+pub struct MissingPart {
+    /// The container or the file.
+    pub log: String,
+    /// Why they are missing.
+    pub cause: &'static str,
+    /// The time before which they were logged, if that is known.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub before: Option<Timestamp>,
+    /// The same as a sentence, with the remedy.
+    pub text: String,
 }
 
 /// Which signals of tool calls a log shows.

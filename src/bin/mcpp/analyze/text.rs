@@ -121,13 +121,19 @@ fn headlines(report: &Report, top: usize) -> Vec<String> {
     );
     parts.extend((report.unparsed > 0).then(|| format!("{} damaged", grouped(report.unparsed))));
     parts.extend((report.outliers > 0).then(|| format!("{} with a distant time", grouped(report.outliers))));
-    parts.push(if report.gaps > 0 { wording::count(report.gaps, "gap") } else { "no gaps".to_owned() });
-    let partial = if report.partial { "PARTIAL, the input was not read to its end: " } else { "" };
+    parts.push(match report.gaps {
+        0 if report.whole => "no gaps".to_owned(),
+        0 => "gaps unknown".to_owned(),
+        gaps => wording::count(gaps, "gap"),
+    });
+    let partial = if report.partial { "PARTIAL, records are missing: " } else { "" };
     let mut lines = Vec::from_iter(
         report.start_problems.iter().take(top).map(|problem| start_problem(problem, clock(report))),
     );
     lines.extend(omitted(report.start_problems.len(), top));
     lines.push(format!("{partial}{}", parts.join(", ")));
+    lines.extend(report.missing.iter().take(top).map(|part| part.text.clone()));
+    lines.extend(omitted(report.missing.len(), top));
     let visible = servers(&mut report.deployments.iter().filter(|row| row.coverage.calls));
     if visible < all {
         lines.push(format!(

@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 
-use super::deployments::view_selection::Audience;
 use super::inputs::{InputFlags, InputReader};
 use super::run_report::report_obstacles;
 use super::terminal::{ColorFlag, has_colour, terminal_width};
@@ -28,7 +27,7 @@ use mcpp::pipeline::engine::exit_code::{Ending, FinalAccount, Shortfall};
 use mcpp::pipeline::engine::input_watch::UnseenSignal;
 use mcpp::read::arguments::{Arguments, Subject};
 use mcpp::read::inputs::Inputs;
-use mcpp::read::{Period, ReadOutcome};
+use mcpp::read::{Completeness, Period, ReadOutcome};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -66,13 +65,6 @@ pub struct AnalyzeArgs {
     pub color: ColorFlag,
 }
 
-impl AnalyzeArgs {
-    fn audience(&self) -> Audience {
-        let is_data = matches!(self.format, ReportFormat::Json | ReportFormat::Csv);
-        Audience::of_output(!is_data && self.assert.is_none())
-    }
-}
-
 /// The formats of a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum ReportFormat {
@@ -100,7 +92,7 @@ struct Analysis<'a> {
     account: FinalAccount,
     gaps: u64,
     unknown_logs: BTreeSet<String>,
-    is_incomplete: bool,
+    completeness: Completeness,
 }
 
 /// A finished read, with all that is needed to repeat it.
@@ -120,8 +112,7 @@ impl Analysis<'_> {
         let since = periods.iter().map(|period| period.since).min().flatten();
         let until = periods.iter().try_fold(Nanos::MIN, |last, period| Some(last.max(period.until?)));
         let whole = Period { since, until };
-        let inputs =
-            input.resolve_for_report(&input.arguments(Subject::Files), whole, self.args.audience())?;
+        let inputs = input.resolve_for_report(&input.arguments(Subject::Files), whole)?;
         let gate = self.assertion.map(Assertion::to_record_condition);
         let mut request = input.to_request(inputs.clone(), "analyze", whole).reads_all_parts().watches(gate);
         let is_html = self.args.format == ReportFormat::Html;
@@ -140,7 +131,7 @@ impl Analysis<'_> {
         self.account.merge(&account);
         self.gaps = outcome.gaps();
         self.unknown_logs.extend(outcome.unknown_logs());
-        self.is_incomplete |= outcome.has_incomplete_export();
+        self.completeness.merge(&outcome.completeness);
         if self.assertion.is_some() {
             self.judged = Some(JudgedRead { outcome, inputs, period: whole });
         }
@@ -239,7 +230,7 @@ pub(super) fn run_against(args: &AnalyzeArgs, baseline: Option<Baseline>) -> Com
         account: FinalAccount::new(Ending::Finished),
         gaps: 0,
         unknown_logs: BTreeSet::new(),
-        is_incomplete: false,
+        completeness: Completeness::default(),
     };
     let (totals, earlier) = analysis.read_all(baseline, unix_now())?;
     let mut report = to_report(totals, args.compare.as_deref().zip(earlier));
@@ -248,9 +239,7 @@ pub(super) fn run_against(args: &AnalyzeArgs, baseline: Option<Baseline>) -> Com
         ReportFormat::Text | ReportFormat::Markdown | ReportFormat::Html => args.input.shown_zone(),
     };
     report.not_understood = Vec::from_iter(std::mem::take(&mut analysis.unknown_logs));
-    report.partial = !analysis.account.is_whole() || analysis.is_incomplete;
-    // The gaps of containers are also records.
-    report.gaps = report.gaps.max(analysis.gaps);
+    report.add_completeness(&analysis.completeness, analysis.gaps, !analysis.account.is_whole());
     let written = write(args, &report, &args.input.describe(&analysis.arguments))?;
     analysis.account.add_if(written != DONE, Shortfall::Failure);
 

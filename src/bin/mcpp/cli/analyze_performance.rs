@@ -20,6 +20,7 @@ use crate::watch::trends::store;
 use mcpp::base::config::units;
 use mcpp::base::event::{Nanos, SECOND, unix_now};
 use mcpp::base::sorting::IntoMap as _;
+use mcpp::base::telemetry::coverage::HoleCause;
 use mcpp::base::telemetry::error_chain;
 use mcpp::base::text::human::table::{TableCell, framed, pairs, wrap};
 use mcpp::base::text::human::{self, blank_controls};
@@ -30,7 +31,7 @@ use mcpp::containers::deployment::log_target;
 use mcpp::containers::status_collector::StatusCollector;
 use mcpp::pipeline::checkpoint::locations::pipeline_dirs;
 use mcpp::pipeline::engine::exit_code::Ending;
-use mcpp::read::{LogRequest, backend_source};
+use mcpp::read::{Effect, LogRequest, Period, backend_source};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -93,7 +94,12 @@ pub async fn run(args: &PerformanceArgs) -> CommandResult {
     let source = backend_source(&engine, Some(since), json!({ "targets": targets }));
     let (counts, mut calls) = (SharedCounts::recording(&settings, step, None), HealthState::default());
     let read = async {
-        LogRequest::new("analyze-performance", source).reduce(counts.clone()).read()?.outcome().await
+        LogRequest::new("analyze-performance", source)
+            .covering(Period { since: Some(since), until: None })
+            .reduce(counts.clone())
+            .read()?
+            .outcome()
+            .await
     };
     let outcome = read.await.map_err(|error| fail(error_chain(&error)))?;
     calls.add_counts(counts.take(), now);
@@ -112,8 +118,11 @@ pub async fn run(args: &PerformanceArgs) -> CommandResult {
         trends,
     };
     let mut report = seen.analyze();
-    let account = outcome.to_final_account(Ending::Finished);
+    // The report names what is unknown in its period, which is usually the default one.
+    let account = outcome.run.to_final_account(Ending::Finished).without_next_run();
     let is_partial = outcome.run.unreadable > 0 || !account.is_whole();
+    let holes = outcome.completeness.holes_from(Effect::Doubt).filter(|hole| hole.cause != HoleCause::NoLog);
+    report.unknown.extend(holes.map(ToString::to_string));
     report
         .unknown
         .extend(is_partial.then(|| "a log could not be read; `mcpp logs` shows the reason".to_owned()));

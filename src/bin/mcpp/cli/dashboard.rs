@@ -11,7 +11,7 @@ use clap::Args;
 use super::alert_files::AlertFiles;
 use super::deployments::engines::EngineSetFlags;
 use super::deployments::selection::SelectionFlags;
-use super::deployments::view_selection::{Audience, ViewSelection};
+use super::deployments::view_selection::ViewSelection;
 use super::inputs::InputFlags;
 use super::status::{parse_interval, parse_refresh};
 use super::terminal::{ColorFlag, has_colour};
@@ -164,7 +164,7 @@ pub fn run(args: &DashboardArgs) -> CommandResult {
 async fn to_scope(args: &DashboardArgs, config: &AlertsConfig) -> Result<FleetScope, CommandError> {
     let engines = args.engine.list().await?;
     let selection = Selection { allow_unmatched_globs: true, ..args.selection.to_selection(&args.targets) };
-    let view = ViewSelection::new(&engines, selection, Audience::People).await;
+    let view = ViewSelection::new(&engines, selection).await;
     let resolved = view.resolve(&engines, "dashboard", false).await?;
     let source = args.selection.to_source_of(&view.selection, &resolved.to_targets());
     let engines = engines.into_iter().map(|one| EngineScope {

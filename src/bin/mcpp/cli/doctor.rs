@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 
 use super::deployments::engines::ListedEngine;
 use super::deployments::selection::SelectionFlags;
-use super::deployments::view_selection::{Audience, ViewSelection};
+use super::deployments::view_selection::ViewSelection;
 use super::deployments::{self, DeploymentFormat};
 use super::engine_flags;
 use super::inputs::targets::{describe_misses, explain_paths};
@@ -23,10 +23,9 @@ use crate::watch::health::Thresholds;
 use crate::watch::polls::ProbeSettings;
 use mcpp::base::event::time_resolution::DefaultZone;
 use mcpp::base::event::{Nanos, SECOND, unix_now};
-use mcpp::base::self_container;
 use mcpp::base::sorting::SharedSort as _;
 use mcpp::base::text::human;
-use mcpp::containers::deployment::{ContainerState, log_target};
+use mcpp::containers::deployment::log_target;
 use mcpp::containers::probe::Prober;
 use mcpp::containers::select::Selection;
 use mcpp::containers::status_collector::StatusCollector;
@@ -230,34 +229,18 @@ async fn select(
                 "this folder has no started Compose project; run `docker compose up -d`, or add --project NAME",
             ));
         }
-    } else if is_text {
-        let view = ViewSelection::new(std::slice::from_ref(engine), selection, Audience::People).await;
+    } else {
+        let view = ViewSelection::new(std::slice::from_ref(engine), selection).await;
         view.print_notice();
         selection = view.selection;
     }
 
-    let mut chosen = engine.selected(&selection.resolve(all).map_err(describe_misses)?);
-    if chosen.is_empty() && !is_text && targets.is_empty() && args.input.selection.is_empty() {
-        chosen = running_servers(backend, all.to_vec()).await;
-    }
+    let chosen = engine.selected(&selection.resolve(all).map_err(describe_misses)?);
     if chosen.is_empty() {
         deployments::hints::explain_selection(&selection, all);
         deployments::hints::explain_empty(backend, "doctor", is_text).await;
     }
     Ok(chosen)
-}
-
-/// The selection of JSON output if nothing is named or labelled. It does not depend on the working directory.
-async fn running_servers(backend: &SharedBackend, mut all: Vec<Deployment>) -> Vec<Deployment> {
-    all.retain(|one| one.state == ContainerState::Running && !self_container::is_own(&one.id));
-    let likely = likely_servers(backend, &all).await;
-    all.retain(|one| likely.contains(&one.id));
-    if !all.is_empty() {
-        print_notice(
-            "no container has the label mcpp.collect=true, so these are the ones that look like MCP servers",
-        );
-    }
-    all
 }
 
 /// Inspects the selected deployments and reads their logs.

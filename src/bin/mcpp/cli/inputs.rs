@@ -8,9 +8,8 @@ use tokio::sync::watch;
 
 use super::deployments::engines::EngineSetFlags;
 use super::deployments::selection::SelectionFlags;
-use super::deployments::view_selection::Audience;
 use super::engine_flags::BackendFlags;
-use super::run_report::{explain_empty_period, report};
+use super::run_report::{explain_empty_period, report, report_holes};
 use super::{CommandError, INTERRUPTED, diagnostics, fail, print_notice, progress, signals, usage};
 use mcpp::base::event::envelope::EnvelopeFields;
 use mcpp::base::event::time_resolution::DefaultZone;
@@ -24,7 +23,7 @@ use mcpp::pipeline::sources::shared::backlog_limit::TailLimit;
 use mcpp::read::arguments::{Arguments, Subject};
 use mcpp::read::inputs::{Input, Inputs, LineOptions};
 use mcpp::read::s3::ObjectNeed;
-use mcpp::read::{LogRequest, Period, PlannedRead, ReadOptions, ReadOutcome};
+use mcpp::read::{Effect, LogRequest, Period, PlannedRead, ReadOptions, ReadOutcome};
 
 mod archives;
 pub(super) mod targets;
@@ -128,7 +127,8 @@ pub(super) fn one_host(arg: Arg) -> Arg {
 /// A command's needs that affect its inputs.
 pub(super) struct InputUse {
     pub(super) extent: Extent,
-    pub(super) audience: Audience,
+    /// Whether the records leave this machine, so that only named or labelled containers may be read.
+    pub(super) forwards: bool,
     /// Whether the flags ask for records although they select no deployment, which then means `--all`.
     pub(super) implies_all: bool,
     /// Whether an empty selection is a failure. A check or a report that has read nothing must not pass.
@@ -145,7 +145,7 @@ impl InputUse {
     /// The needs of a command that reduces logs to a result.
     pub(super) const REPORT: InputUse = InputUse {
         extent: Extent::ToEnd,
-        audience: Audience::Programs,
+        forwards: false,
         implies_all: false,
         needs_records: true,
         has_events: true,
@@ -319,14 +319,14 @@ impl InputFlags {
         Ok(list)
     }
 
-    /// Like [`InputFlags::to_request`], for exactly the inputs that are named.
+    /// Like [`InputFlags::to_request`], for the inputs that are named.
     pub(super) fn request(
         &self,
         command: &'static str,
         arguments: &Arguments,
         period: Period,
     ) -> Result<LogRequest, CommandError> {
-        Ok(self.to_request(self.resolve_for_report(arguments, period, Audience::Programs)?, command, period))
+        Ok(self.to_request(self.resolve_for_report(arguments, period)?, command, period))
     }
 
     /// Resolves the inputs of a command that reduces logs to a result.
@@ -334,23 +334,24 @@ impl InputFlags {
         &self,
         arguments: &Arguments,
         period: Period,
-        audience: Audience,
     ) -> Result<Inputs, CommandError> {
         if !self.names_recordings(arguments) && !self.names_deployments(arguments) {
             return Err(usage("nothing to read; name a file, a directory or a deployment, or use --all"));
         }
-        self.resolve(arguments, period, &InputUse { audience, ..InputUse::REPORT })
+        self.resolve(arguments, period, &InputUse::REPORT)
     }
 
     /// Requests the records that match `--where`, to the current end of the inputs. The request has no period;
     /// `period` only spares reading logs and objects outside it.
     pub(super) fn to_request(&self, inputs: Inputs, command: &'static str, period: Period) -> LogRequest {
+        // A command's default period reaches back as far as the logs do.
+        let asked = Period { since: period.since.filter(|_| self.since.is_some()), ..period };
         // A private key that has begun before the period is masked only if its first line is read.
         let lead = if self.redact { MINUTE } else { 0 };
         let period = Period { since: period.since.map(|since| since.saturating_sub(lead)), ..period };
         let mut request = inputs.into_request(command, period.since, Extent::ToEnd);
         self.engine.host.iter().for_each(|host| request.flags().add("--host", host));
-        request.needs_period(period).matching(self.where_.as_deref())
+        request.covering(asked).summarising().needs_period(period).matching(self.where_.as_deref())
     }
 
     /// Checks a request and prints its warnings. An invalid flag fails here, before anything is read.
@@ -418,6 +419,7 @@ impl InputReader {
                 explain_empty_period(&outcome.progress, flags.since.as_deref(), flags.until.as_deref());
             }
             report(&outcome.run);
+            report_holes(&outcome, Effect::Mention);
             if !account.is_whole() && outcome.is_empty() {
                 return Err(CommandError::reported(account.exit_code()));
             }

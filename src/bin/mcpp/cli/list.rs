@@ -7,7 +7,7 @@ use futures_util::{StreamExt as _, stream};
 use super::deployments::engines::{EngineSetFlags, ListedEngine, print_result};
 use super::deployments::json_output::{DetailLevel, EngineStatuses, Listed};
 use super::deployments::selection::{SelectionFlags, TARGETS_HELP};
-use super::deployments::view_selection::{Audience, ViewSelection};
+use super::deployments::view_selection::ViewSelection;
 use super::deployments::{self, DeploymentFormat, json_output};
 use super::engine_flags::BackendFlags;
 use super::terminal::{ColorFlag, has_colour, terminal_width};
@@ -93,12 +93,7 @@ async fn to_rows(backend: &SharedBackend, mut all: Vec<Deployment>) -> Vec<Liste
 pub async fn run(args: &ListArgs) -> CommandResult {
     let engines = args.engine.list().await?;
     let is_text = args.format == DeploymentFormat::Text;
-    let view = ViewSelection::new(
-        &engines,
-        args.selection.to_selection(&args.targets),
-        Audience::of_output(is_text),
-    )
-    .await;
+    let view = ViewSelection::new(&engines, args.selection.to_selection(&args.targets)).await;
     let choice = view.resolve(&engines, "list", is_text).await?;
     if args.status {
         return Ok(print_result(&render_statuses(args, &engines, &view, &choice).await?, &engines));

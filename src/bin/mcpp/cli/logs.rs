@@ -10,10 +10,9 @@ use clap::{Args, ValueEnum};
 use serde_json::{Map, Value, json};
 use tokio::sync::watch;
 
-use super::deployments::view_selection::Audience;
 use super::inputs::targets::waiting_message;
 use super::inputs::{InputFlags, InputUse, ReadMode};
-use super::run_report::{explain_empty_period, report, report_obstacles};
+use super::run_report::{explain_empty_period, report, report_holes, report_obstacles};
 use super::terminal::ColorFlag;
 use super::{CommandError, CommandResult, INTERRUPTED, fail, print_notice, progress, signals, usage};
 use mcpp::base::config::flag_sources::{Condition, FlagSources};
@@ -29,7 +28,7 @@ use mcpp::pipeline::expr::{Expr, fields_of};
 use mcpp::pipeline::stages::filter::Filter;
 use mcpp::read::arguments::Subject;
 use mcpp::read::inputs::Inputs;
-use mcpp::read::{LINES, LogRequest, Period, ReadOptions, ReadOutcome};
+use mcpp::read::{Effect, LINES, LogRequest, Period, ReadOptions, ReadOutcome};
 
 mod event_context;
 mod fail_on;
@@ -161,7 +160,7 @@ pub struct LogsArgs {
     /// alone if there is no filter.
     #[arg(long, value_name = "EXPR")]
     pub fail_on: Option<String>,
-    /// Also exit with 1 if no container matches or one keeps no log, and if a followed input was unreadable.
+    /// Also exit with 1 if no container matches, and if a followed input was unreadable.
     #[arg(long)]
     pub strict: bool,
 }
@@ -335,11 +334,6 @@ impl LogsArgs {
         }
     }
 
-    fn audience(&self) -> Audience {
-        let is_text = self.format == LogFormat::Text;
-        Audience::of_output(is_text && self.to.is_none() && !self.is_check())
-    }
-
     fn extent(&self) -> Extent {
         if self.follow { Extent::Follow } else { Extent::ToEnd }
     }
@@ -371,7 +365,8 @@ impl LogsArgs {
         inputs.lines.masks_secrets |= self.to.is_some() && !self.no_redact;
         let shutdown = if self.to.is_some() && !self.follow { forward::SHUTDOWN_TIMEOUT } else { "20s" };
         let request = inputs.into_request("logs", period.since, self.extent());
-        let mut request = self.declare_question(request.within(period).shutdown_timeout(shutdown));
+        let mut request =
+            self.declare_question(request.within(period).covering(period).shutdown_timeout(shutdown));
         self.add_flag_sources(request.flags());
 
         let mut output = match &self.to {
@@ -594,7 +589,7 @@ pub fn run(args: &LogsArgs) -> CommandResult {
     let arguments = args.input.arguments(Subject::Deployments);
     let purpose = InputUse {
         extent: args.extent(),
-        audience: args.audience(),
+        forwards: args.to.is_some(),
         implies_all: args.follow || args.build_filter().is_some(),
         needs_records: args.is_check(),
         has_events: args.events,
@@ -671,6 +666,7 @@ fn show(args: &LogsArgs, inputs: Inputs, period: Period, env: LogsEnvironment) -
         return Ok(account.exit_code());
     }
 
+    report_holes(&outcome, if flags.quiet { Effect::Doubt } else { Effect::Mention });
     for fault in last_faults.get().into_iter().flatten() {
         print_notice(&format!(
             "{} could not read at the end of the period: {}",
@@ -680,7 +676,6 @@ fn show(args: &LogsArgs, inputs: Inputs, period: Period, env: LogsEnvironment) -
     }
     // Only its retry timeout stops a read for `--to`, and the rest of the input is then unread.
     account.add_if(args.to.is_some() && !args.follow && *stop.borrow(), Shortfall::Failure);
-    account.add_if(args.strict && outcome.progress.read.without_log.get() > 0, Shortfall::Loss);
     account.has_match = fail_on::has_matched(&outcome.run.branches);
     if args.fail_on.is_some() && !account.has_match {
         stop.send_replace(false);

@@ -6,7 +6,6 @@ use std::time::Duration;
 use clap::Args;
 
 use super::analyze::{self, AnalyzeArgs, ReportFormat};
-use super::deployments::view_selection::Audience;
 use super::inputs::{InputFlags, InputReader};
 use super::query::{self, QueryArgs};
 use super::run_report::report_gaps;
@@ -129,7 +128,7 @@ fn narrow(
 /// Reads until a record of the server appears, because an empty answer about a misspelt one would look healthy.
 fn check_server(input: &InputFlags, name: &str, condition: &str, period: Period) -> Result<(), CommandError> {
     let input = InputFlags { quiet: true, ..input.clone() };
-    let inputs = input.resolve_for_report(&input.arguments(Subject::Files), period, Audience::People)?;
+    let inputs = input.resolve_for_report(&input.arguments(Subject::Files), period)?;
     let search = ServerSearch::new(name, condition).map_err(usage)?;
     let request = input
         .to_request(inputs, "servers", period)
@@ -159,7 +158,7 @@ fn answer(question: Question, input: &InputFlags) -> CommandResult {
                 );
             }
             let args = QueryArgs { query: asked.query, format: QueryFormat::Json, input };
-            let (code, outcome) = query::run_for(&args, Audience::People)?;
+            let (code, outcome) = query::run_with_outcome(&args)?;
             // A notice has named the nearest field.
             Ok(if outcome.unknown_fields().is_empty() { code } else { USAGE })
         }
@@ -222,7 +221,7 @@ fn report(input: InputFlags, baseline: Option<(String, Baseline)>, top: u16) -> 
 fn search(asked: &SearchQuestion, input: &InputFlags) -> CommandResult {
     let input = narrow(input, &asked.selection, asked.to_conditions().map_err(usage)?)?;
     let period = input.period(unix_now())?;
-    let inputs = input.resolve_for_report(&input.arguments(Subject::Files), period, Audience::People)?;
+    let inputs = input.resolve_for_report(&input.arguments(Subject::Files), period)?;
     let folder = RecordFolder::default();
     let request = input.to_request(inputs, "search", period).within(period).reduce(folder.clone());
     let (outcome, account) = InputReader::new()?.read(&input, input.check(request)?)?;

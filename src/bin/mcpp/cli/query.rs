@@ -4,7 +4,6 @@ use std::io;
 
 use clap::Args;
 
-use super::deployments::view_selection::Audience;
 use super::inputs::{InputFlags, InputReader};
 use super::logs::stdout_closed::stop_when_closed;
 use super::terminal::terminal_width;
@@ -46,12 +45,11 @@ pub struct QueryArgs {
 
 /// Runs `mcpp query`.
 pub fn run(args: &QueryArgs) -> CommandResult {
-    let audience = Audience::of_output(matches!(args.format, QueryFormat::Text | QueryFormat::Bars));
-    run_for(args, audience).map(|(code, _)| code)
+    run_with_outcome(args).map(|(code, _)| code)
 }
 
 /// Like [`run`], and also returns the outcome of the read.
-pub(super) fn run_for(args: &QueryArgs, audience: Audience) -> Result<(u8, ReadOutcome), CommandError> {
+pub(super) fn run_with_outcome(args: &QueryArgs) -> Result<(u8, ReadOutcome), CommandError> {
     mcpp::pipeline::expr::set_now(unix_now());
     let (query, mut report) = Query::parse(&args.query, args.format, args.input.zone);
     if let Some(query) = &query {
@@ -60,7 +58,7 @@ pub(super) fn run_for(args: &QueryArgs, audience: Audience) -> Result<(u8, ReadO
     diagnostics::print_report(&report);
     let query = query.ok_or_else(|| CommandError::reported(USAGE))?.shown_in(args.input.shown_zone());
     let period = args.input.period(unix_now())?;
-    let inputs = args.input.resolve_for_report(&args.input.arguments(Subject::Files), period, audience)?;
+    let inputs = args.input.resolve_for_report(&args.input.arguments(Subject::Files), period)?;
     let request = args.input.to_request(inputs, "query", period);
     let request = query.declare_needs(request).with_calls_if_asked();
 

@@ -1,5 +1,6 @@
 //! Reports the outcome of a run: failures, undelivered events, and dead letters with the command that shows them.
 
+use std::cmp::Reverse;
 use std::path::PathBuf;
 
 use chrono::{TimeZone as _, Utc};
@@ -7,11 +8,12 @@ use chrono::{TimeZone as _, Utc};
 use super::print_notice;
 use crate::watch::monitor::command_flags::data_dir_flag;
 use mcpp::base::event::MINUTE;
+use mcpp::base::sorting::SharedSort as _;
 use mcpp::base::telemetry::Progress;
 use mcpp::base::telemetry::account::{Account, LossCause};
 use mcpp::pipeline::engine::exit_code::{Ending, FinalAccount, Shortfall};
 use mcpp::pipeline::engine::{Leftover, RunOutcome};
-use mcpp::read::ReadOutcome;
+use mcpp::read::{Effect, ReadOutcome};
 
 /// The location of a pipeline's dead letters.
 #[derive(Clone, Debug)]
@@ -64,6 +66,19 @@ pub(super) fn report_watcher(outcome: &RunOutcome) -> u8 {
 pub(super) fn report_missing_records(outcome: &ReadOutcome) {
     outcome.losses(|_| true).iter().for_each(|loss| print_notice(loss));
     report_gaps(outcome);
+}
+
+/// Prints the holes in the inputs that have at least this effect.
+pub(super) fn report_holes(outcome: &ReadOutcome, least: Effect) {
+    const SHOWN: usize = 10;
+    // The holes that decide the exit code come first.
+    let mut holes = Vec::from_iter(outcome.completeness.holes.iter().filter(|(_, effect)| *effect >= least));
+    holes.shared_sort_by_key(|(_, effect)| Reverse(*effect));
+
+    holes.iter().take(SHOWN).for_each(|(hole, _)| print_notice(&hole.to_string()));
+    if holes.len() > SHOWN {
+        print_notice(&format!("further places at which the inputs lack records: {}", holes.len() - SHOWN));
+    }
 }
 
 /// Says that the result lacks the records of the gaps in the logs.

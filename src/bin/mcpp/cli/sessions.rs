@@ -7,7 +7,6 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
 use tempfile::NamedTempFile;
 
-use super::deployments::view_selection::Audience;
 use super::inputs::{InputFlags, InputReader};
 use super::run_report::report_gaps;
 use super::terminal::{ColorFlag, has_colour, terminal_width};
@@ -95,8 +94,7 @@ pub fn run(args: &SessionsArgs) -> CommandResult {
         .map_err(|cause| fail(format!("cannot copy standard input: {cause}; name a file instead")))?;
     let period = input.period(unix_now())?;
     let is_text = args.format == SessionsFormat::Text;
-    let inputs =
-        input.resolve_for_report(&input.arguments(Subject::Files), period, Audience::of_output(is_text))?;
+    let inputs = input.resolve_for_report(&input.arguments(Subject::Files), period)?;
     let request =
         |period| input.to_request(inputs.clone(), "sessions", period).reads_all_parts().within(period);
 

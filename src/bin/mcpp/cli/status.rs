@@ -15,7 +15,7 @@ use super::deployments::engines::{EngineSetFlags, ListedEngine, all_containers, 
 use super::deployments::humanize;
 use super::deployments::json_output::{self, DetailLevel, EngineStatuses, each_status};
 use super::deployments::selection::{SelectionFlags, TARGETS_HELP};
-use super::deployments::view_selection::{Audience, ViewSelection};
+use super::deployments::view_selection::ViewSelection;
 use super::inputs::InputFlags;
 use super::terminal::{ColorFlag, has_colour, terminal_width};
 use super::{CommandError, CommandResult, DONE, engine_flags, fail, print_notice};
@@ -232,9 +232,7 @@ pub(super) fn print_lines(names: Vec<String>, input: &InputFlags) -> CommandResu
 async fn show(args: &StatusArgs, key_hint: &str) -> CommandResult {
     let mut engines = args.engine.list().await?;
     let is_text = args.format == StatusFormat::Text;
-    let shown =
-        ViewSelection::new(&engines, args.selection.to_selection(&args.names), Audience::of_output(is_text))
-            .await;
+    let shown = ViewSelection::new(&engines, args.selection.to_selection(&args.names)).await;
     let choice = shown.resolve(&engines, "status", is_text).await?;
     let selection = &shown.selection;
     let mut calls = Vec::from_iter(engines.iter().map(|_| EngineCalls {

@@ -28,6 +28,8 @@ pub struct Question {
     pub until: Option<Nanos>,
     /// A condition that decides its exit code.
     pub check: Option<Expr>,
+    /// Whether its answer summarises the records, and so does not show those that report a loss.
+    pub is_summary: bool,
     /// Whether the read has no end, so that each doubt is logged when it first arises.
     pub is_live: bool,
 }
@@ -190,6 +192,11 @@ impl Tally {
 
     pub(super) fn check(&self) -> Option<&Expr> {
         self.question.check.as_ref()
+    }
+
+    /// Whether the losses that a log itself reports can change the answer.
+    pub(super) fn depends_on_losses(&self) -> bool {
+        self.question.is_summary || self.question.check.is_some()
     }
 
     pub(super) fn is_live(&self) -> bool {

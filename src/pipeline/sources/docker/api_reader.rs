@@ -49,6 +49,7 @@ use tokio::time::Instant;
 use super::backlog_end::LastRecord;
 use super::frames::{RecordSplitter, ReplayCursor};
 use super::heartbeat::HeartbeatSender;
+use super::log_start::ServedSize;
 use super::position::{SavedPosition, api_position};
 use super::reader_context::ReaderContext;
 use super::standby::{self, OPEN_TIMEOUT, StandbyPool, StandbyResponse};
@@ -133,8 +134,8 @@ pub(super) struct ContainerLifecycle {
 /// How reading a container ended.
 #[derive(Debug)]
 pub(super) enum ReadOutcome {
-    /// The available log was read.
-    Read,
+    /// The available log was read. Has the container's id and the log's size, if that was counted.
+    Read(Option<(String, ServedSize)>),
     /// The engine does not serve the named container's log.
     Unreadable(String),
 }
@@ -237,6 +238,8 @@ pub(super) struct ApiReader {
     rotates_at: Option<u64>,
     /// Bytes sent to the lane.
     sent: u64,
+    /// Kept if the size must show whether the start of the log is rotated away.
+    served: Option<ServedSize>,
     /// Its log is a file that is never rotated.
     is_one_file: bool,
     /// The log is never polled, because the engine keeps less than [`MIN_POLLED_HISTORY`] of rotated text.
@@ -338,6 +341,7 @@ impl ApiReader {
             tail_search,
             tail_start: None,
             sent: 0,
+            served: (rotation.is_some() && shared.reports_coverage()).then(ServedSize::default),
             may_have_rotated: false,
             mode: RequestMode::Follow,
             requested_since: None,
@@ -408,7 +412,7 @@ impl ApiReader {
                     return self.end_removed();
                 }
                 Err(error @ ClientError::Unsupported { .. }) => {
-                    self.shared.sender.progress().read.without_log.add(1);
+                    self.shared.report_no_log(self.name());
                     return self.give_up(error.message().unwrap_or_default().to_owned());
                 }
                 Err(error) if self.shared.once => return self.give_up(error.to_string()),
@@ -460,7 +464,7 @@ impl ApiReader {
             self.sender.send_marker(&self.cursor.streams, FlushReason::ContainerExit);
         }
         self.sender.send_marker(&self.cursor.streams, FlushReason::EndOfInput);
-        ReadOutcome::Read
+        ReadOutcome::Read(self.served.map(|size| (self.id, size)))
     }
 
     /// Whether the container's latest run was read to its end.
@@ -580,6 +584,9 @@ impl ApiReader {
             end.read = LastRecord::new(self.cursor.streams.latest, &permit.buffer);
         }
         self.sent += permit.buffer.len() as u64;
+        if let Some(served) = &mut self.served {
+            served.add(&permit.buffer);
+        }
         failpoint::point("docker-before-deliver");
         self.sender.ended = false;
         let position = api_position(&self.cursor.streams, false);

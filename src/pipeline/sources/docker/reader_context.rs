@@ -8,6 +8,7 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
 use crate::base::event::{Nanos, Origin};
+use crate::base::telemetry::coverage::{Hole, HoleCause};
 use crate::base::telemetry::follow_status::FollowStatus;
 use crate::base::telemetry::read_counters::GapCause;
 use crate::containers::Client;
@@ -67,6 +68,18 @@ impl ReaderContext {
     /// Reports lines of a container that are lost.
     pub(super) fn report_gap(&self, cause: GapCause, id: &str, name: &str, origin: Origin, text: String) {
         report_gap(self.sender.progress(), cause, self.lifecycle.as_ref(), id, name, Some(origin), text);
+    }
+
+    /// Reports a container whose logging driver keeps no readable log.
+    pub(super) fn report_no_log(&self, name: &str) {
+        let progress = self.sender.progress();
+        progress.read.without_log.add(1);
+        progress.coverage.add(Hole::anywhere(name, HoleCause::NoLog));
+    }
+
+    /// Whether the source must say what its logs cover. A follower sees each gap when it opens.
+    pub(super) fn reports_coverage(&self) -> bool {
+        self.once && self.sender.progress().coverage.is_asked()
     }
 
     /// The most recently connected client.

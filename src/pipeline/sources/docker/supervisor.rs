@@ -28,7 +28,9 @@ use tokio_stream::StreamExt as _;
 
 use super::api_reader::{ApiReader, ContainerLifecycle, ReadOutcome};
 use super::early_open::EarlyFiles;
+use super::forgotten_exits::RememberedEvents;
 use super::log_files::{LogFiles, is_log, open_log};
+use super::log_start::{self, ServedSize};
 use super::position::SavedPosition;
 use super::reader_context::{MAX_CONCURRENT_READS, MAX_STANDBY_CONTAINERS, ReaderContext};
 use super::{Docker, ReadMethod};
@@ -148,6 +150,8 @@ pub(super) async fn run(
         is_watching: false,
         chosen: 0,
         read: 0,
+        served: HashMap::new(),
+        past_events: None,
         unreadable: Vec::new(),
         source,
         mode,
@@ -305,6 +309,10 @@ struct Supervisor {
     is_watching: bool,
     chosen: usize,
     read: usize,
+    /// The size of each rotating log that was read through the API, by container id.
+    served: HashMap<String, ServedSize>,
+    /// The events of the period, once the container engine has sent them.
+    past_events: Option<RememberedEvents>,
     unreadable: Vec<String>,
     /// In-flight inspect requests for new containers.
     inspections: JoinSet<(String, Result<Deployment, ClientError>)>,
@@ -357,7 +365,58 @@ impl Supervisor {
             return Err(SourceError::Nothing(format!("none of the chosen containers can be read: {names}")));
         }
         self.shared.sender.confirm_last_read();
+        if self.shared.reports_coverage() {
+            let mut shutdown = self.shared.shutdown.clone();
+            tokio::select! {
+                () = self.report_coverage() => {}
+                _ = shutdown.wait_for(|stop| *stop) => {}
+            }
+        }
         Ok(())
+    }
+
+    /// Reports what the container engine has deleted of the logs and events, and confirms that unless it does not answer.
+    async fn report_coverage(&self) {
+        let coverage = &self.shared.sender.progress().coverage;
+        let client = self.shared.client();
+        let read = self.known.values().filter(|known| known.attached && known.inspected);
+        let read = Vec::from_iter(read.map(|known| &known.deployment));
+
+        let mut is_answered = self.report_forgotten_exits(&read).await.is_some();
+        let has_log = |one: &&Deployment| !self.unreadable.contains(&one.name);
+        for group in Vec::from_iter(read.into_iter().filter(has_log)).chunks(MAX_CONCURRENT_INSPECTS) {
+            let searches =
+                group.iter().map(|one| log_start::find_hole(&client, one, self.served.get(&one.id).copied()));
+            for found in join_all(searches).await {
+                is_answered &= found.is_ok();
+                found.into_iter().flatten().for_each(|hole| coverage.add(hole));
+            }
+        }
+        coverage.confirmed.add(is_answered.into());
+    }
+
+    /// `None` if the container engine does not send its events.
+    async fn report_forgotten_exits(&self, containers: &[&Deployment]) -> Option<()> {
+        if self.shared.lifecycle.is_none() {
+            return Some(());
+        }
+        let of_period = self.past_events.as_ref()?;
+        let suspects = containers.iter().filter(|one| of_period.may_lack_exits(one, self.source.since));
+        let suspects = Vec::from_iter(suspects);
+        if suspects.is_empty() {
+            return Some(());
+        }
+
+        let requested;
+        let all = if self.source.since.is_some() {
+            requested = RememberedEvents::request(&self.shared.client()).await.ok()?;
+            &requested
+        } else {
+            of_period
+        };
+        let coverage = &self.shared.sender.progress().coverage;
+        suspects.into_iter().filter_map(|one| all.find_hole(one)).for_each(|hole| coverage.add(hole));
+        Some(())
     }
 
     /// Follows indefinitely, reconnecting as needed.
@@ -480,7 +539,10 @@ impl Supervisor {
 
     fn on_reader_finished(&mut self, done: Result<ReadOutcome, tokio::task::JoinError>) {
         match done {
-            Ok(ReadOutcome::Read) => self.read += 1,
+            Ok(ReadOutcome::Read(served)) => {
+                self.read += 1;
+                self.served.extend(served);
+            }
             Ok(ReadOutcome::Unreadable(name)) if self.mode.once => self.unreadable.push(name),
             Ok(ReadOutcome::Unreadable(name)) => {
                 let named = self.known.values_mut().filter(|known| known.deployment.name == name);
@@ -753,9 +815,10 @@ impl Supervisor {
                 let name = known.deployment.name.clone();
                 tracing::warn!(container = %name, why, "cannot read a container's log file; skipping it");
                 known.is_unreadable = true;
-                let read = &self.shared.sender.progress().read;
-                read.without_log.add(known.deployment.keeps_no_log().into());
-                read.record_failed_container(id, &name, &why);
+                if known.deployment.keeps_no_log() {
+                    self.shared.report_no_log(&name);
+                }
+                self.shared.sender.progress().read.record_failed_container(id, &name, &why);
                 self.unreadable.push(name);
             }
         }
@@ -1052,7 +1115,7 @@ impl Supervisor {
 
     /// Emits events since the start of the time range being read, including those of removed containers. Runs before
     /// the source is ready, so that a time-ordered merge waits for them. Returns the ids of their containers.
-    async fn emit_past_events(&self) -> Vec<String> {
+    async fn emit_past_events(&mut self) -> Vec<String> {
         let since = match (self.last_event_time, self.source.since) {
             // When following, the event stream itself resumes after the last event. Without `since`, only new events
             // are wanted.
@@ -1066,12 +1129,14 @@ impl Supervisor {
         })
     }
 
-    async fn emit_events_since(&self, since: Nanos) -> Result<Vec<String>, ClientError> {
+    async fn emit_events_since(&mut self, since: Nanos) -> Result<Vec<String>, ClientError> {
         let Some(lifecycle) = &self.shared.lifecycle else { return Ok(Vec::new()) };
         let mut events = self.shared.client().events(Some(since), Some(unix_now())).await?;
         let mut past: BTreeMap<String, Vec<ContainerEvent>> = BTreeMap::new();
         let retired_until = self.shared.sender.retired_until();
+        let mut remembered = RememberedEvents::default();
         while let Some(event) = events.try_next().await? {
+            remembered.add(&event);
             // An engine with coarse times may repeat events, and a retired container has no position to skip them.
             let is_retired =
                 event.time.is_some() && event.time <= retired_until && !self.proxies.exists(&event.id);
@@ -1093,6 +1158,7 @@ impl Supervisor {
                 lifecycle.send_past(container, history, self.shared.client().omits_stops(), last).await;
             }
         }
+        self.past_events = self.mode.once.then_some(remembered);
         Ok(past.into_keys().collect())
     }
 

@@ -20,6 +20,7 @@ use crate::base::event::pod_calls::PodCalls;
 use crate::base::event::{NO_TIME, Nanos, Origin, SharedOrigin, nanos, unix_now};
 use crate::base::net::backoff::Backoff;
 use crate::base::sorting::{IntoMap as _, SharedSort as _};
+use crate::base::telemetry::coverage::{Hole, HoleCause};
 use crate::base::telemetry::follow_status::FollowNotice;
 use crate::base::telemetry::health::SourceHealth;
 use crate::base::telemetry::read_counters::GapCause;
@@ -423,6 +424,11 @@ impl Supervisor {
             None => Sighting::New,
         };
 
+        let coverage = &self.shared.sender.progress().coverage;
+        if self.version == 0 && coverage.is_asked() {
+            deleted_runs(pod, run, &name).into_iter().for_each(|hole| coverage.add(hole));
+        }
+
         let plan = known.planner.plan(run, sighting, since);
         let origin = known.to_origin(state, pod, &name);
         if plan.missed > 0 {
@@ -493,4 +499,12 @@ impl Supervisor {
             names.join(", ")
         );
     }
+}
+
+/// The runs before this one, if the API serves none of them. It does not show a rotation within a run, so the source never
+/// confirms its report.
+fn deleted_runs(pod: &Pod, run: &ContainerRun, name: &RunName) -> Option<Hole> {
+    let is_oldest = !pod.runs().any(|other| other.container == run.container && other.number < run.number);
+    let started = run.started.filter(|_| is_oldest && run.number > 0)?;
+    Some(Hole::before(&name.shown(), HoleCause::Rotation, None, started))
 }

@@ -217,10 +217,8 @@ impl Export {
         *longest = conversion.longest.max(*longest);
         conversion.flush()?;
         read?;
-        let omissions = conversion.omissions();
-        progress.incomplete_exports.add((!omissions.is_empty()).into());
-        progress.paged_exports.add(conversion.lacks_records().into());
-        for warning in omissions.into_iter().chain(conversion.warnings()) {
+        conversion.report_coverage(name, &progress.coverage);
+        for warning in conversion.warnings() {
             tracing::warn!("{name}, an export of {}: {warning}", self.form.name);
         }
         conversion.damage().map_or(Ok(()), |damage| Err(io::Error::new(io::ErrorKind::InvalidData, damage)))

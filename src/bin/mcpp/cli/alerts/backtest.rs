@@ -6,7 +6,6 @@ use clap::Args;
 use serde_json::json;
 
 use crate::cli::alert_files::AlertFiles;
-use crate::cli::deployments::view_selection::Audience;
 use crate::cli::inputs::{InputFlags, InputReader};
 use crate::cli::timeline::{Timeline, TimelineFormat};
 use crate::cli::{CommandError, CommandResult, fail, print_notice};
@@ -94,8 +93,7 @@ fn is_record(text: &str) -> bool {
 pub(super) fn run(args: &BacktestArgs) -> CommandResult {
     let (paths, input) = args.split();
     let config = args.files.with(&paths).load()?;
-    let (recording, account) =
-        read_recording(&input, &config, Audience::of_output(matches!(args.format, TimelineFormat::Text)))?;
+    let (recording, account) = read_recording(&input, &config)?;
     let timeline =
         Timeline { format: args.format, zone: input.shown_zone().unwrap_or(DefaultZone::Fixed(0)) };
 
@@ -132,10 +130,9 @@ pub(super) fn run(args: &BacktestArgs) -> CommandResult {
 fn read_recording(
     input: &InputFlags,
     config: &AlertsConfig,
-    audience: Audience,
 ) -> Result<(LogCounts, FinalAccount), CommandError> {
     let period = input.period(unix_now())?;
-    let inputs = input.resolve_for_report(&input.arguments(Subject::Files), period, audience)?;
+    let inputs = input.resolve_for_report(&input.arguments(Subject::Files), period)?;
     let request = input.to_request(inputs, "alerts", period);
     let request = request.within(period).reads_all_parts().reads_fields(config.record_fields());
     let mut read = input.check(request.sink("unused", json!({ "blackhole": {} })))?;

@@ -10,21 +10,6 @@ use mcpp::containers::inferred_selection::InferredSelection;
 use mcpp::containers::select::{ResolvedSelection, Selection, is_mcp};
 use mcpp::containers::{Deployment, compose};
 
-/// The reader of a command's output.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::cli) enum Audience {
-    /// Text or a page, which shows unlabelled containers rather than nothing.
-    People,
-    /// A script, which gets only the containers that it has selected.
-    Programs,
-}
-
-impl Audience {
-    pub(in crate::cli) fn of_output(is_text: bool) -> Audience {
-        if is_text { Audience::People } else { Audience::Programs }
-    }
-}
-
 /// The containers of a view.
 pub(in crate::cli) struct ViewSelection {
     pub(in crate::cli) selection: Selection,
@@ -35,18 +20,13 @@ pub(in crate::cli) struct ViewSelection {
 }
 
 impl ViewSelection {
-    /// Takes the user's selection, or for people the [`InferredSelection`] in place of a bare `--all`.
-    pub(in crate::cli) async fn new(
-        engines: &[ListedEngine],
-        selection: Selection,
-        audience: Audience,
-    ) -> ViewSelection {
-        let all = all_containers(engines);
-        if audience == Audience::Programs || !selection.is_only_all() {
-            hints::explain_selection(&selection, &all);
-            return ViewSelection { selection, probed: None, notice: None };
+    /// Takes the user's selection, or the [`InferredSelection`] in place of a bare `--all`.
+    pub(in crate::cli) async fn new(engines: &[ListedEngine], selection: Selection) -> ViewSelection {
+        if !selection.is_only_all() {
+            return ViewSelection::exact(engines, selection);
         }
 
+        let all = all_containers(engines);
         match InferredSelection::find(&all, |one| engine_of(engines, one)).await {
             Some(inferred) => ViewSelection {
                 selection: inferred.to_selection(),
@@ -59,6 +39,12 @@ impl ViewSelection {
                 notice: hints::omitted_project(&all).or_else(|| describe_omitted(&all)),
             },
         }
+    }
+
+    /// Takes the user's selection as it is.
+    pub(in crate::cli) fn exact(engines: &[ListedEngine], selection: Selection) -> ViewSelection {
+        hints::explain_selection(&selection, &all_containers(engines));
+        ViewSelection { selection, probed: None, notice: None }
     }
 
     pub(in crate::cli) fn print_notice(&self) {

@@ -3,14 +3,14 @@
 use serde_json::json;
 
 use crate::cli::inputs::InputFlags;
-use crate::cli::run_report::report_missing_records;
+use crate::cli::run_report::{report_holes, report_missing_records};
 use crate::cli::{CommandError, FAILED, print_notice};
 use crate::watch::doctor::EvidenceByContainer;
 use crate::watch::fleet::evidence::EvidenceSink;
 use mcpp::containers::discovery::EngineChoice;
 use mcpp::pipeline::engine::exit_code::FinalAccount;
-use mcpp::read::Period;
 use mcpp::read::inputs::Inputs;
+use mcpp::read::{Effect, Period};
 
 /// Reads a period of the deployments with these ids, and adds to the command's `account`.
 pub(super) async fn read(
@@ -34,6 +34,7 @@ pub(super) async fn read(
     let of_read = outcome.to_account_of_view(ids.len());
     if !of_read.is_whole() && account.is_whole() {
         report_missing_records(&outcome);
+        report_holes(&outcome, Effect::Loss);
     }
     account.merge(&of_read);
     Ok(found.take())

@@ -6,7 +6,7 @@ use std::path::Path;
 use super::{InputFlags, InputUse};
 use crate::cli::deployments::engines::{ListedEngine, all_containers};
 use crate::cli::deployments::hints::{MAX_LISTED, Suggestion, running_here};
-use crate::cli::deployments::view_selection::{Audience, ViewSelection};
+use crate::cli::deployments::view_selection::ViewSelection;
 use crate::cli::{CommandError, DONE, FAILED, engine_flags, fail, print_notice, print_to_stderr, usage};
 use mcpp::base::net::tasks;
 use mcpp::containers::Deployment;
@@ -29,13 +29,17 @@ pub(super) fn resolve(
         let mut named = Selection { allow_unmatched_globs: follows, ..flags.selection.to_named(targets) };
         let is_unnamed = named.is_empty();
         named.all |= is_unnamed && purpose.implies_all;
-        let view = ViewSelection::new(&engines, named, purpose.audience).await;
+        let view = if purpose.forwards {
+            ViewSelection::exact(&engines, named)
+        } else {
+            ViewSelection::new(&engines, named).await
+        };
 
         let all = all_containers(&engines);
         let choice = view.selection.resolve(&all).map_err(describe_misses)?;
         let targets = choice.to_targets();
         let chosen = Vec::from_iter(all.iter().filter(|deployment| choice.matches(deployment)));
-        if is_unnamed && (chosen.is_empty() || purpose.audience == Audience::Programs) {
+        if is_unnamed && (chosen.is_empty() || purpose.forwards) {
             let hint = running_here(&engines, Suggestion::Follow).await;
             return Err(usage("no deployment specified").with_hint(&hint));
         }

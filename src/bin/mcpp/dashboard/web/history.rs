@@ -26,11 +26,12 @@ use mcpp::base::config::{Diags, Settings};
 use mcpp::base::event::{Batch, EventId, Nanos, RowFlags, Schema};
 use mcpp::base::lexer::export_line::parse_id;
 use mcpp::base::masking::mask_text;
+use mcpp::base::telemetry::coverage::HoleCause;
 use mcpp::base::telemetry::error_chain;
 use mcpp::base::wording::count;
 use mcpp::pipeline::skipping::Dependence;
 use mcpp::pipeline::stages::Map;
-use mcpp::read::{LogRequest, Period, ReadOptions};
+use mcpp::read::{Completeness, Effect, LogRequest, Period, ReadOptions};
 
 /// A rotation changes the archive's files twice: it renames one, and then compresses it.
 const ARCHIVE_ATTEMPTS: usize = 3;
@@ -68,6 +69,7 @@ pub(super) struct ReadNotes {
     /// The starts of the doubts about fields that no record has.
     unknown_fields: Vec<String>,
     pub(super) gaps: u64,
+    pub(super) completeness: Completeness,
     /// The logs whose format was not understood.
     pub(super) unknown_logs: BTreeSet<String>,
     starts: Option<Nanos>,
@@ -203,7 +205,14 @@ impl History {
     ) -> Result<(S, ReadNotes), Problem> {
         let run = |request: LogRequest| {
             let stage = SelectLines { filter: self.filter.clone(), source: self.source.clone() };
-            let (request, sink) = attach(request.within(to_period(range)).redact().select(stage))?;
+            let (request, sink) = attach(
+                request
+                    .within(to_period(range))
+                    .covering(to_period(range))
+                    .summarising()
+                    .redact()
+                    .select(stage),
+            )?;
             Ok((sink, self.run(request, stop)?))
         };
         match &self.source {
@@ -281,12 +290,19 @@ impl History {
         notes.unknown_fields = outcome.unknown_fields().iter().map(|note| mask_text(note)).collect();
         notes.doubts.extend(outcome.notes().iter().map(|note| mask_text(note)));
         notes.unknown_logs.extend(outcome.unknown_logs());
-        if outcome.has_incomplete_export() {
-            notes.add_loss(
-                "an export is only a part of its log service's answer; mcpp's own log has the remedy"
-                    .to_owned(),
+        // The losses have named the containers without a log.
+        let holes =
+            outcome.completeness.holes_from(Effect::Mention).filter(|hole| hole.cause != HoleCause::NoLog);
+        for hole in holes {
+            // The page's ranges reach back further than many logs and events.
+            let is_old = matches!(
+                hole.cause,
+                HoleCause::Rotation | HoleCause::PossibleRotation | HoleCause::ForgottenExits(_)
             );
+            let list = if is_old { &mut notes.doubts } else { &mut notes.losses };
+            list.insert(mask_text(&hole.to_string()));
         }
+        notes.completeness = outcome.completeness;
         Ok(notes)
     }
 }

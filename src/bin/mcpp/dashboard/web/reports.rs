@@ -55,11 +55,12 @@ pub(super) async fn report(state: &WebState, params: &Params, key: String) -> Ap
         let against = format!("the {} before", time_span(length));
         let mut report = to_report(totals, Some(against.as_str()).zip(baseline));
         of_baseline.into_iter().for_each(|earlier| notes.add_baseline(earlier));
-        report.partial = !notes.losses.is_empty();
+        report.add_completeness(&notes.completeness, notes.gaps, !notes.losses.is_empty());
+        // The page shows them among its notes.
+        report.missing.clear();
         if is_recording {
             report.not_understood = notes.unknown_logs.iter().cloned().collect();
         }
-        report.gaps = report.gaps.max(notes.gaps);
         let refresh = refresh_interval(started);
         let body = to_body(&RangeReport {
             data: to_raw_value(&page_data(&report, "")).expect("all map keys are text"),
@@ -67,7 +68,7 @@ pub(super) async fn report(state: &WebState, params: &Params, key: String) -> Ap
             refresh_ms: refresh.as_millis() as u64,
         });
         // It expires shortly before the pages ask again.
-        let is_kept = is_live && !report.partial && report.records > 0;
+        let is_kept = is_live && notes.losses.is_empty() && report.records > 0;
         Ok((body, if is_kept { asked + refresh - Duration::from_secs(2) } else { asked }))
     };
     state.reads.share(key, read).await

@@ -15,11 +15,11 @@ impl ApiReader {
     pub(super) async fn stop(mut self) -> ReadOutcome {
         let last_read = self.shared.sender.last_read().clone();
         if !last_read.has_begun() || self.is_fully_read() {
-            return ReadOutcome::Read;
+            return ReadOutcome::Read(None);
         }
 
         match last_read.in_time(self.read_rest()).await {
-            Some(Ok(true)) => return ReadOutcome::Read,
+            Some(Ok(true)) => return ReadOutcome::Read(None),
             Some(Err(ClientError::NotFound { .. } | ClientError::Conflict { .. })) => {
                 return self.end_removed();
             }
@@ -27,7 +27,7 @@ impl ApiReader {
             Some(Ok(false)) | None => self.sender.inner.keep_held_records(),
         }
         last_read.report_unread(self.name(), UnreadText::Unknown);
-        ReadOutcome::Read
+        ReadOutcome::Read(None)
     }
 
     /// Returns whether the log is read. A one-off run has had its time.

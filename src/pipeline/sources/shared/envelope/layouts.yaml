@@ -63,7 +63,7 @@ names:
 unlisted:
   name: a document
   parts: { writer: [file] }
-  incomplete: { has_more: &yes "true", hasMore: *yes, truncated: *yes, next_cursor: &text '^".+"', nextCursor: *text, next_token: *text, nextToken: *text, next_page_token: *text, nextPageToken: *text }
+  incomplete: { has_more: &yes "true", hasMore: *yes, truncated: *yes, next_cursor: &text '^".+"', nextCursor: *text, next_token: *text, nextToken: *text, next_page_token: *text, nextPageToken: *text, NextToken: *text, nextLink: *text, links.next: *text }
 unlisted_table: { name: a table, table: true, parts: { writer: [file] } }
 
 # The records in which Fluent Bit and Fluentd relay a line to `forward`. Any other is an application's own event. They have only the
@@ -104,7 +104,8 @@ exports:
     json: events
     has: [timestamp, message]
     omit: [ingestionTime, eventId]
-    incomplete: { nextToken: . }
+    # The command-line client writes `NextToken`.
+    incomplete: { nextToken: *text, NextToken: *text }
   - name: CloudWatch Logs Insights
     json: results
     has: ["@message"]
@@ -128,15 +129,15 @@ exports:
     inside: [attributes, attributes]
     omit: [id, type]
     parts: &datadog { level: [level, status] }
-    incomplete: { meta.page.after: . }
+    incomplete: { meta.page.after: *text, links.next: *text }
     failed: { meta.status: timeout }
     newest_first: true
-  - { name: Datadog, json: logs, has: [content.timestamp], inside: [content, attributes], omit: [id], parts: *datadog, incomplete: { nextLogId: . }, newest_first: true }
+  - { name: Datadog, json: logs, has: [content.timestamp], inside: [content, attributes], omit: [id], parts: *datadog, incomplete: { nextLogId: *text }, newest_first: true }
   - { name: Datadog archive, json: "", has: [_id, date, status, message|attributes], inside: [attributes], omit: [_id], parts: *datadog }
 
   # https://cloud.google.com/logging/docs/reference/v2/rest/v2/LogEntry
   - { name: Google Cloud Logging, json: "", has: &payload [timestamp, jsonPayload|textPayload|protoPayload|logName], omit: &entry_metadata [receiveTimestamp], blank_without: &other_payload [httpRequest, protoPayload, operation] }
-  - { name: Google Cloud Logging, json: entries, has: *payload, omit: *entry_metadata, blank_without: *other_payload, incomplete: { nextPageToken: . } }
+  - { name: Google Cloud Logging, json: entries, has: *payload, omit: *entry_metadata, blank_without: *other_payload, incomplete: { nextPageToken: *text } }
 
   # https://opentelemetry.io/docs/specs/otel/protocol/file-exporter/
   - name: OpenTelemetry

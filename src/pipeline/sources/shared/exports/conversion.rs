@@ -7,7 +7,8 @@ use super::pieces::{Piece, VerbatimRows, write_row};
 use super::{Export, ExportOptions, tied_rows};
 use crate::base::event::time_resolution::{ZoneState, resolve};
 use crate::base::event::{NO_TIME, Nanos, time};
-use crate::base::wording::{count, grouped};
+use crate::base::telemetry::coverage::{Hole, HoleCause, InputCoverage, Page, PageMark};
+use crate::base::wording::count;
 use crate::pipeline::sinks::shared::time_merge::external_sort::{ExternalSort, SortLimits};
 use crate::pipeline::sources::shared::envelope::catalog::Form;
 use crate::pipeline::sources::shared::envelope::fields::Fields;
@@ -182,42 +183,32 @@ impl<'l, W: Write> Conversion<'l, W> {
         ))
     }
 
-    /// Whether the export says that its log service has further records.
-    pub fn lacks_records(&self) -> bool {
-        self.missing_records().is_some() || self.failure.is_some()
-    }
-
     /// How the export shows that it is one page of several.
-    fn missing_records(&self) -> Option<String> {
+    fn page_mark(&self) -> Option<PageMark> {
         let total = self.form.total.iter().find_map(|name| self.summary.get(name)?.as_number::<f64>());
         match total.filter(|total| *total > self.records as f64) {
-            Some(total) => Some(format!(
-                "it has {} of the {} records found",
-                grouped(self.records),
-                grouped(total as u64)
-            )),
-            None => self
-                .form
-                .incomplete
-                .find(&self.summary)
-                .map(|name| format!("`{name}` shows that it lacks records")),
+            Some(total) => Some(PageMark::Total { records: self.records, found: total as u64 }),
+            None => self.form.incomplete.find(&self.summary).map(|name| PageMark::Field(name.to_owned())),
         }
     }
 
-    /// The reasons why an answer from this export is incomplete.
-    pub fn omissions(&self) -> Vec<String> {
-        let omissions = [
-            self.missing_records().map(|missing| format!("{missing}; export the other pages too")),
-            self.failure.map(|name| format!("`{name}` shows that the search did not finish; repeat it")),
-            (10 * self.lines < self.records).then(|| {
-                let few = if self.lines == 0 { "no" } else { "hardly any" };
-                format!("{few} record has a line; export the field `message` too, or name another with --message-field")
-            }),
+    /// Reports what the export of this name lacks.
+    pub fn report_coverage(&self, name: &str, coverage: &InputCoverage) {
+        let service = &self.form.name;
+        let page = self.page_mark().map(|mark| Page { service: service.clone(), mark });
+        coverage.add_export(service, self.records, page.is_none());
+
+        let causes = [
+            page.map(HoleCause::Page),
+            self.failure.map(|field| HoleCause::UnfinishedSearch(field.to_owned())),
+            (10 * self.lines < self.records).then_some(HoleCause::NoLines),
         ];
-        omissions.into_iter().flatten().collect()
+        for cause in causes.into_iter().flatten() {
+            coverage.add(Hole::anywhere(name, cause));
+        }
     }
 
-    /// Other reasons why it may be wrong.
+    /// The reasons why it may have been misread.
     pub fn warnings(&self) -> Vec<String> {
         let warnings = [
             (self.records == 0).then(|| "it has no records".to_owned()),
