@@ -251,7 +251,7 @@ fn unknown_target_gets_a_suggestion() {
 
 #[test]
 #[ignore = "needs docker"]
-fn unreadable_log_driver_is_a_warning_unless_nothing_is_readable() {
+fn unreadable_log_driver_fails_the_command_after_the_other_logs() {
     let engine = services::docker();
     let run = services::unique("run");
     let selected = format!("{RUN}={run}");
@@ -266,21 +266,13 @@ fn unreadable_log_driver_is_a_warning_unless_nothing_is_readable() {
         .output()
         .assert_code(1)
         .assert_stderr_contains(mute.name());
-    // An empty log is readable, and the other container's failure is not its own.
-    let empty = start(&engine, &run, "empty", "true");
-    empty.wait();
-    logs(&engine, &["--all", "--label", &selected])
-        .output()
-        .assert_code(0)
-        .assert_stderr_contains(mute.name());
     let open = start(&engine, &run, "open", "echo shown");
     open.wait();
     let args = ["--all", "--label", selected.as_str(), "--format", "raw"];
     assert_eq!(
-        logs(&engine, &args).output().assert_code(0).assert_stderr_contains(mute.name()).text(),
+        logs(&engine, &args).output().assert_code(1).assert_stderr_contains(mute.name()).text(),
         "shown\n"
     );
-    logs(&engine, &args).args(["--strict"]).output().assert_code(1);
 }
 
 #[test]
