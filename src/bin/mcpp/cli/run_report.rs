@@ -11,6 +11,7 @@ use mcpp::base::event::MINUTE;
 use mcpp::base::sorting::SharedSort as _;
 use mcpp::base::telemetry::Progress;
 use mcpp::base::telemetry::account::{Account, LossCause};
+use mcpp::base::telemetry::coverage::{Hole, HoleCause};
 use mcpp::pipeline::engine::exit_code::{Ending, FinalAccount, Shortfall};
 use mcpp::pipeline::engine::{Leftover, RunOutcome};
 use mcpp::read::{Effect, ReadOutcome};
@@ -70,9 +71,18 @@ pub(super) fn report_missing_records(outcome: &ReadOutcome) {
 
 /// Prints the holes in the inputs that have at least this effect.
 pub(super) fn report_holes(outcome: &ReadOutcome, least: Effect) {
+    print_holes(outcome.completeness.holes.iter().filter(|(_, effect)| *effect >= least).collect());
+}
+
+/// The same for a view that names its containers without a log itself.
+pub(super) fn report_holes_of_view(outcome: &ReadOutcome, least: Effect) {
+    let holes = outcome.completeness.holes.iter();
+    print_holes(holes.filter(|(hole, effect)| *effect >= least && hole.cause != HoleCause::NoLog).collect());
+}
+
+fn print_holes(mut holes: Vec<&(Hole, Effect)>) {
     const SHOWN: usize = 10;
     // The holes that decide the exit code come first.
-    let mut holes = Vec::from_iter(outcome.completeness.holes.iter().filter(|(_, effect)| *effect >= least));
     holes.shared_sort_by_key(|(_, effect)| Reverse(*effect));
 
     holes.iter().take(SHOWN).for_each(|(hole, _)| print_notice(&hole.to_string()));

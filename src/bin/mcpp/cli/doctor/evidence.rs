@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::cli::inputs::InputFlags;
-use crate::cli::run_report::{report_holes, report_missing_records};
+use crate::cli::run_report::{report_holes_of_view, report_missing_records};
 use crate::cli::{CommandError, FAILED, print_notice};
 use crate::watch::doctor::EvidenceByContainer;
 use crate::watch::fleet::evidence::EvidenceSink;
@@ -34,7 +34,7 @@ pub(super) async fn read(
     let of_read = outcome.to_account_of_view(ids.len());
     if !of_read.is_whole() && account.is_whole() {
         report_missing_records(&outcome);
-        report_holes(&outcome, Effect::Loss);
+        report_holes_of_view(&outcome, Effect::Loss);
     }
     account.merge(&of_read);
     Ok(found.take())

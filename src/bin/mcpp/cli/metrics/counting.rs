@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use super::MetricsArgs;
-use crate::cli::run_report::{report_holes, report_missing_records};
+use crate::cli::run_report::{report_holes_of_view, report_missing_records};
 use crate::cli::{CommandError, existing_data_dir, print_notice};
 use crate::watch::fleet::tool_counts::{SavedCounts, source_settings};
 use crate::watch::fleet::tool_metrics::deployment_of;
@@ -90,7 +90,7 @@ async fn count_in_logs(
     let outcome = request.count_tools(&last).read()?.outcome().await?;
     outcome.notes().iter().for_each(|note| print_notice(note));
 
-    report_holes(&outcome, Effect::Mention);
+    report_holes_of_view(&outcome, Effect::Mention);
     let account = outcome.to_account_of_view(deployments.len());
     if !account.is_whole() {
         report_missing_records(&outcome);
