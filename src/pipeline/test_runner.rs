@@ -115,7 +115,7 @@ fn build_plan(document: &PipelineText, test: &Node, options: &CheckOptions<'_>) 
     };
     let mut checked = Plan::build(
         document,
-        &CheckOptions { variables: &variables, pushdown: false, alerts: options.alerts },
+        &CheckOptions { variables: &variables, pushdown: false, watched_text: None, alerts: options.alerts },
     );
     for finding in &mut checked.report.findings {
         if finding.label == crate::base::config::expand::UNSET_LABEL {

@@ -79,7 +79,9 @@ impl Completeness {
         let is_text = |field: Field| field.is_pattern() || field == Field::MESSAGE || field == Field::RAW;
 
         self.holes_from(Effect::Doubt).any(|hole| match hole.cause {
-            HoleCause::ForgottenExits(_) => !names.iter().all(|name| is_about_calls(name)),
+            HoleCause::ForgottenExits(_) | HoleCause::PossibleExits => {
+                !names.iter().all(|name| is_about_calls(name))
+            }
             HoleCause::NoLines | HoleCause::CutRecords(_) => {
                 names.iter().any(|name| is_text(Field::named(name)))
             }
@@ -97,6 +99,7 @@ fn effect_of(hole: &Hole, period: Period, coverage: &InputCoverage) -> Effect {
         HoleCause::ForgottenExits(_) if !is_asked_for => Effect::Doubt,
         HoleCause::Page(page) if may_have_other_pages(page, coverage) => Effect::Doubt,
         HoleCause::PossibleRotation
+        | HoleCause::PossibleExits
         | HoleCause::RecordedGaps(_)
         | HoleCause::CutRecords(_)
         | HoleCause::NoLines => Effect::Doubt,

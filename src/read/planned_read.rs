@@ -10,6 +10,7 @@ use super::period::Period;
 use super::s3::Download;
 use super::seek::Seek;
 use crate::base::config::report::Report;
+use crate::base::event::tool_calls::DROPPED_LINES;
 use crate::base::telemetry::Progress;
 use crate::pipeline::engine::input_watch::{InputWatch, Question};
 use crate::pipeline::engine::{self, EngineOptions, Extent, Purpose, Reading, SinkErrors, StartError};
@@ -103,13 +104,17 @@ impl PlannedRead {
             covered,
             unreachable_engines,
             downloads,
-            seek,
+            mut seek,
             takes_records_alone,
             ..
         } = self.context;
         let temporary = downloads.iter().map(|download| download.dir().to_owned()).collect();
-        // The last events do not depend on the start of a log.
-        let covered = covered.filter(|_| seek.tail.is_none());
+        // The last events hardly depend on the start of a log, but a check answers for all of a period that it names.
+        let checks_period = |period: &Period| question.check.is_some() && period.since.is_some();
+        let covered = covered.filter(|period| seek.tail.is_none() || checks_period(period));
+        if let Some(need) = seek.need.as_mut().filter(|_| question.is_summary || question.check.is_some()) {
+            need.terms.allow_word(DROPPED_LINES);
+        }
         if let Some(period) = covered {
             options.progress.coverage.ask(period.to_range());
         }

@@ -15,6 +15,7 @@ use crate::base::config::flag_sources::FlagSources;
 use crate::base::config::report::Report;
 use crate::base::event::envelope::EnvelopeFields;
 use crate::base::event::field::{depends_on_calls, is_about_calls};
+use crate::base::event::tool_calls::DROPPED_LINES;
 use crate::base::event::{BoxFuture, Field, FieldDemand};
 use crate::base::metrics::MetricsSnapshot;
 use crate::pipeline::engine::Extent;
@@ -363,8 +364,10 @@ impl LogRequest {
         let listed = self.stage_list().len();
         let need = self.field_need().map(Arc::new);
         // A prefilter would hide the records that keep a gate from judging, and pass a damaged line for a whole one.
+        let question = &self.context.question;
+        let watched_text = question.is_summary.then_some(DROPPED_LINES);
         let options =
-            CheckOptions { pushdown: self.context.question.check.is_none(), ..CheckOptions::default() };
+            CheckOptions { pushdown: question.check.is_none(), watched_text, ..CheckOptions::default() };
         let checked = Plan::from_flags_in(&self.dir, self.command, &self.pipeline, self.flags, &options);
         let Some(mut plan) = checked.plan else {
             return Err(LogReadError::Invalid(Box::new(checked.report)));

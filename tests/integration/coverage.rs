@@ -36,13 +36,17 @@ struct Shop {
     crashes: Vec<usize>,
     /// The engine has forgotten the events before this second.
     events_from: usize,
+    /// It was started by hand after its last crash, and other containers have filled the engine's history since.
+    was_started_by_hand: bool,
 }
 
 impl Shop {
     fn serve(self) -> MockEngine {
         let last_crash = self.crashes.last().copied();
+        let (restarts, other_events) =
+            if self.was_started_by_hand { (0, 256) } else { (self.crashes.len(), 1) };
         let inspected = json!({
-            "Id": "shop", "Name": "/shop", "Created": time(0), "RestartCount": self.crashes.len(),
+            "Id": "shop", "Name": "/shop", "Created": time(0), "RestartCount": restarts,
             "State": { "Status": "running", "StartedAt": time(last_crash.unwrap_or(0)), "FinishedAt": last_crash.map(time) },
             "Config": { "Tty": true },
             "HostConfig": { "LogConfig": self.log_config },
@@ -60,7 +64,9 @@ impl Shop {
                 }
                 "/events" => {
                     let crashes = self.crashes.iter().map(|second| (*second, "shop", "die"));
-                    let mut events = Vec::from_iter(crashes.chain([(self.events_from, "other", "create")]));
+                    let mut events = Vec::from_iter(
+                        crashes.chain(vec![(self.events_from, "other", "create"); other_events]),
+                    );
                     events.retain(|(second, ..)| *second >= self.events_from && is_wanted(second));
                     events.sort_unstable();
                     let to_line = |(second, id, action): (usize, &str, &str)| {
@@ -172,6 +178,19 @@ fn forgotten_exits_are_a_gap_of_the_periods_that_may_have_them() {
         on_shop(&engine, &GATE, since).assert_code((forgotten > 0).into());
         on_shop(&engine, &["analyze", "--assert", "errors == 0"], since).assert_code(fails.into());
         on_shop(&engine, &["logs", "--fail-on", "level >= ERROR"], since).assert_code(0);
+    }
+}
+
+#[test]
+fn a_start_by_hand_does_not_hide_forgotten_exits() {
+    let shop = Shop { lines: vec![1, 100], crashes: vec![10, 50], events_from: 45, ..Shop::default() };
+    let engine = Shop { was_started_by_hand: true, ..shop }.serve();
+
+    for (since, may_lack_exits) in [(5, true), (45, false)] {
+        let report = on_shop(&engine, &["analyze"], Some(since)).assert_code(0).text().to_owned();
+        assert_eq!(report.contains("no gaps"), !may_lack_exits, "{report}");
+        on_shop(&engine, &["logs", "--events", "--fail-on", "exit_code == 137"], Some(since))
+            .assert_code(may_lack_exits.into());
     }
 }
 
@@ -350,12 +369,33 @@ fn a_resent_line_counts_once_although_its_receiver_has_dated_it_again() {
 }
 
 #[test]
+fn a_resent_line_of_a_pipeline_without_parse_counts_once() {
+    let line = |at: usize| format!("{{\"message\":\"INFO paid\",\"id\":\"{at:032x}\"}}\n");
+    let log = String::from_iter([0, 1, 2, 1, 2].map(line));
+    assert_eq!(mcpp(["analyze", "-", "--format=json"]).stdin(log).output().json_document()["records"], 3);
+}
+
+#[test]
+fn a_search_for_a_word_does_not_skip_a_relays_report_of_dropped_lines() {
+    let (dir, calls) = (test_dir(), relay_log(None).repeat(1000));
+    let marked = relay_log(Some(json!({ "message": "lines were dropped", "mcpp.dropped": 7 })));
+    let path = write_file(dir.path(), "relay.log", [&*calls, &marked, &calls].concat());
+
+    let output =
+        mcpp(["query", r#"where message contains "refused" | stats count()"#]).args([&path]).output();
+    output.assert_code(1).assert_stderr_contains("dropped 7 lines");
+}
+
+#[test]
 fn records_that_only_share_an_id_of_their_own_all_count() {
     let id = "7".repeat(32);
     let own = format!("{{\"level\":\"error\",\"msg\":\"no stock\",\"id\":\"{id}\"}}\n").repeat(2);
     let exported = archived(0, "") + &archived(0, "").replace("done", "sent");
 
-    for log in [own, exported] {
+    let without_origin = archived(0, "").replace(r#","deployment":"shop""#, "");
+    let like_exported = without_origin.replace(&time(0), &time(9)) + &without_origin;
+
+    for log in [own, exported, like_exported] {
         assert_eq!(mcpp(["analyze", "-", "--format=json"]).stdin(log).output().json_document()["records"], 2);
     }
 }

@@ -168,3 +168,32 @@ fn the_warning_about_a_failing_target_names_it_also_after_a_restart() {
         assert!(!process.stop().stderr.contains("team=shop"));
     }
 }
+
+#[test]
+fn a_log_that_was_empty_and_whose_first_rotated_file_is_gone_is_a_possible_gap() {
+    for is_gone in [false, true] {
+        let dir = test_dir();
+        let (log, rotated) =
+            (dir.path().join("app.log"), |number| dir.path().join(format!("app.log.{number}")));
+        append(&log, "");
+        let process = to_console(dir.path()).start();
+        wait_until("the checkpoint", || {
+            fs::read_to_string(dir.path().join("data/app/app.checkpoint"))
+                .is_ok_and(|text| text.contains("app.log"))
+        });
+        process.stop();
+
+        for number in [2, 1] {
+            append(&log, format!("2026-05-04T15:00:00Z line {number}\n"));
+            fs::rename(&log, rotated(number)).unwrap();
+        }
+        append(&log, "2026-05-04T15:00:00Z line 0\n");
+        if is_gone {
+            fs::remove_file(rotated(2)).unwrap();
+        }
+
+        let output = to_console(dir.path()).args(["--once"]).output();
+        assert_eq!(output.text().lines().count(), 3 - usize::from(is_gone));
+        assert_eq!(output.stderr.contains("possible gap"), is_gone, "{}", output.stderr);
+    }
+}

@@ -29,6 +29,8 @@ pub enum HoleCause {
     PossibleRotation,
     /// The container engine has forgotten this many exits.
     ForgottenExits(u64),
+    /// It may have forgotten exits that a reset restart count no longer shows.
+    PossibleExits,
     /// The container's logging driver keeps no readable log.
     NoLog,
     /// A relay has dropped this many of its lines.
@@ -135,6 +137,11 @@ impl fmt::Display for Hole {
                 "the container engine has forgotten {} of {log} before {from}; use that time for --since, or record exits \
                  with a pipeline",
                 count(*exits, "exit")
+            ),
+            HoleCause::PossibleExits => write!(
+                f,
+                "the container engine may have forgotten exits of {log} before {from}; use that time for --since, or record \
+                 exits with a pipeline"
             ),
             HoleCause::NoLog => {
                 write!(

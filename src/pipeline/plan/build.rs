@@ -70,13 +70,20 @@ pub struct CheckOptions<'a> {
     /// Whether to prefilter by required literals before parsing, and to skip unused fields. Tests disable it: the
     /// output is the same, only slower.
     pub pushdown: bool,
+    /// The prefilter also lets `parse` read the records with this text, although no sink gets them.
+    pub watched_text: Option<&'static str>,
     /// Reads `alerts:`. Without it, the plan forwards the same events and counts nothing for rules.
     pub alerts: Option<ReadAlerts>,
 }
 
 impl Default for CheckOptions<'_> {
     fn default() -> Self {
-        CheckOptions { variables: &|name| std::env::var(name).ok(), pushdown: true, alerts: None }
+        CheckOptions {
+            variables: &|name| std::env::var(name).ok(),
+            pushdown: true,
+            watched_text: None,
+            alerts: None,
+        }
     }
 }
 
@@ -287,7 +294,7 @@ impl BuildContext {
         let pushdown = match options.pushdown && plan.web.is_none() {
             true => {
                 pushdown::prune_fields(&mut plan);
-                pushdown::decide(&mut plan, &builder.inputs)
+                pushdown::decide(&mut plan, &builder.inputs, options.watched_text)
             }
             false => pushdown::PushdownPlan::default(),
         };

@@ -33,7 +33,7 @@ pub struct PushdownPlan {
 }
 
 /// Derives the literals required after each shared stage and passes them to the first stage that can use them.
-pub(super) fn decide(plan: &mut Plan, inputs: &[StageInputs]) -> PushdownPlan {
+pub(super) fn decide(plan: &mut Plan, inputs: &[StageInputs], watched_text: Option<&str>) -> PushdownPlan {
     let mut decision = PushdownPlan::default();
     let Some((main, branches)) = inputs.split_first() else { return decision };
     if let Some(planned) = plan.sources.iter().find(|planned| planned.source.has_envelopes()) {
@@ -51,7 +51,7 @@ pub(super) fn decide(plan: &mut Plan, inputs: &[StageInputs]) -> PushdownPlan {
             PushdownStep::Blocked => None,
             PushdownStep::Through => in_every_branch(plan, branches, &path),
         };
-        let (literals, reasons) = match literals {
+        let (mut literals, reasons) = match literals {
             Some(literals) => (literals, path.reasons),
             None => (RequiredLiterals::default(), path.reasons_with(plan, branches)),
         };
@@ -60,6 +60,9 @@ pub(super) fn decide(plan: &mut Plan, inputs: &[StageInputs]) -> PushdownPlan {
                 decision.reasons = reasons;
             }
             continue;
+        }
+        if !literals.texts.is_empty() {
+            literals.texts.extend(watched_text.map(Box::from));
         }
         if plan.stages[at].stage.push_down(&literals) {
             return PushdownPlan { prefilter: Some((at, literals)), reasons };

@@ -92,6 +92,13 @@ impl SearchTerms {
         SearchTerms { clauses }
     }
 
+    /// Also allows the records that have a word. Unlike [`SearchTerms::or`], it keeps every clause.
+    pub fn allow_word(&mut self, text: &str) {
+        for clause in &mut self.clauses {
+            clause.push(SearchTerm::Word(Word { text: text.to_owned(), ignores_case: false }));
+        }
+    }
+
     /// Whether they rule out nothing.
     pub fn is_empty(&self) -> bool {
         self.clauses.is_empty()

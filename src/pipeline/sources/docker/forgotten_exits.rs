@@ -44,8 +44,8 @@ impl RememberedEvents {
     /// Whether the exits of a container from `since` on may be more than these, which are the events from then on.
     pub(super) fn may_lack_exits(&self, container: &Deployment, since: Option<Nanos>) -> bool {
         let finished = container.details.as_ref().and_then(|details| details.finished);
-        finished >= since
-            && self.exits_of(container) < restarts(container) + u64::from(has_further_exit(container))
+        let counted = restarts(container) + u64::from(has_further_exit(container));
+        finished >= since && (self.exits_of(container) < counted || self.has_reset_count(container))
     }
 
     /// The forgotten exits of a container, if these are all events.
@@ -59,17 +59,21 @@ impl RememberedEvents {
         let has_last_exit =
             has_further_exit(container) && (self.count >= FULL_HISTORY || self.exits_of(container) > 0);
         let exits = restarts(container) + u64::from(has_last_exit);
-        let forgotten = exits.checked_sub(self.exits_of(container)).filter(|count| *count > 0)?;
+        let cause = match exits.saturating_sub(self.exits_of(container)) {
+            0 if self.count >= FULL_HISTORY && self.has_reset_count(container) => HoleCause::PossibleExits,
+            0 => return None,
+            forgotten => HoleCause::ForgottenExits(forgotten),
+        };
 
         let finished = container.details.as_ref()?.finished.filter(|time| *time > 0);
         let after_last = finished.map(|time| time + 1);
         let first_kept = self.oldest.into_iter().chain(after_last).min().unwrap_or_else(unix_now);
-        Some(Hole::before(
-            &container.name,
-            HoleCause::ForgottenExits(forgotten),
-            container.created,
-            first_kept,
-        ))
+        Some(Hole::before(&container.name, cause, container.created, first_kept))
+    }
+
+    /// Whether it was started by hand after an exit, which sets its restart count to 0.
+    fn has_reset_count(&self, container: &Deployment) -> bool {
+        self.exits_of(container) > restarts(container) + u64::from(container.state == ContainerState::Exited)
     }
 
     fn exits_of(&self, container: &Deployment) -> u64 {

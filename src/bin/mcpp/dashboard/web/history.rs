@@ -297,7 +297,10 @@ impl History {
             // The page's ranges reach back further than many logs and events.
             let is_old = matches!(
                 hole.cause,
-                HoleCause::Rotation | HoleCause::PossibleRotation | HoleCause::ForgottenExits(_)
+                HoleCause::Rotation
+                    | HoleCause::PossibleRotation
+                    | HoleCause::ForgottenExits(_)
+                    | HoleCause::PossibleExits
             );
             let list = if is_old { &mut notes.doubts } else { &mut notes.losses };
             list.insert(mask_text(&hole.to_string()));

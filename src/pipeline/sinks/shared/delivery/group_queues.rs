@@ -147,7 +147,7 @@ impl<'a> DeliveryQueues<'a> {
         }
     }
 
-    /// The error of a destination that still refuses the last events of an input, if they have no spool to wait in.
+    /// The error of a destination that still does not store the last events of an input, if they have no spool to wait in.
     fn final_refusal(&self) -> Option<String> {
         let mut error = None;
         for queue in std::iter::once(&self.main).chain(self.groups.values()) {
@@ -155,7 +155,9 @@ impl<'a> DeliveryQueues<'a> {
             if !dispatcher.has_input_ended() || queue.may_spool() {
                 return None;
             }
-            if dispatcher.is_paused() && queue.may_leave_events() {
+            // A waiting user has a time limit of their own for an outage.
+            let is_down = dispatcher.is_failing() && !queue.context.fail_fast;
+            if (is_down || dispatcher.is_paused()) && queue.may_leave_events() {
                 error = error.or_else(|| queue.current_error());
             } else if !dispatcher.is_empty() || dispatcher.in_flight() > 0 {
                 return None;

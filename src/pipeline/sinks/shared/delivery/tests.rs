@@ -1438,6 +1438,20 @@ fn either_group_is_delivered_when_an_outage_ends_only_for_it() {
 }
 
 #[test]
+fn a_job_without_a_spool_gives_up_on_an_outage_after_half_a_minute() {
+    for (seconds, has_given_up) in [(29, false), (32, true)] {
+        let remote = ScriptedSink::new(|_, _| Err(retryable("503")));
+        let timing = Timing { import: true, kill: Some(Duration::from_secs(seconds)), ..Timing::default() };
+        let (options, storage) = (fast_options(), storage_with(None));
+
+        let outcome =
+            deliver_timed(&remote, &options, storage, &batches(2, 10), timing, |_| Ok(()), || Ok(()));
+        assert_eq!(outcome.ended != Delivered::Left("killed".to_owned()), has_given_up);
+        assert!(!outcome.acked.contains(&true));
+    }
+}
+
+#[test]
 fn a_spool_does_not_cut_the_linger_time_short() {
     let dir = tempfile::tempdir().unwrap();
     let storage = storage_with(Some(Spool::open(dir.path(), SpoolSettings::default()).unwrap()));

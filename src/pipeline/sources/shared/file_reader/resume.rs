@@ -297,8 +297,15 @@ pub(super) fn written_after(
         return successors(position, last_modified, path, known_paths);
     }
     let mut files = stable_listing(path);
+    let listed = files.len();
     files.retain(|(file, id)| file == path || id.inode == position.inode || is_later(position, file));
-    (following(&files), true)
+
+    // The oldest file goes first, and a compressed one may be the position's own.
+    let may_be_own = |(file, id): &FoundFile| {
+        id.inode == position.inode && id.created as Nanos <= position.at || rotated_files::is_compressed(file)
+    };
+    let follows = files.len() < listed || files.len() < 2 || files.iter().any(may_be_own);
+    (following(&files), follows)
 }
 
 /// If reading resumes in a file named like `app.2.log.gz`, adds the later files of that scheme. Those in `known_paths`

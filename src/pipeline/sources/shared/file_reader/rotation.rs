@@ -111,7 +111,11 @@ impl Predecessor {
     pub(super) fn files(&self, path: &Path, known_paths: &KnownPaths) -> (VecDeque<PendingFile>, bool) {
         match self {
             Predecessor::After(position, last) => resume::successors(position, *last, path, known_paths),
-            Predecessor::At(position) => (resume::locate(position, path, known_paths).files, true),
+            Predecessor::At(position) => {
+                let located = resume::locate(position, path, known_paths);
+                let may_be_gone = !located.exact && position.is_before_text();
+                (located.files, !may_be_gone || resume::written_after(position, path, known_paths).1)
+            }
         }
     }
 

@@ -46,7 +46,9 @@ impl FileServer {
         let created_at = created(&fs::metadata(folder).ok()?).unwrap_or(0) as Nanos;
         let has_lost_log =
             created_at <= position.at && resume::is_changed_after(position, resume::modified(folder));
-        let is_empty = || fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_none());
+        // A mount point may have a placeholder, such as `.gitkeep`.
+        let is_hidden = |entry: fs::DirEntry| entry.file_name().as_encoded_bytes().starts_with(b".");
+        let is_empty = || fs::read_dir(folder).is_ok_and(|entries| entries.flatten().all(is_hidden));
         (!has_lost_log && is_empty()).then_some(folder)
     }
 }

@@ -72,10 +72,14 @@ fn positions_wait_for_a_folder_that_is_missing_or_not_mounted() {
         append(away.join("a.log"), "three\n");
         if has_mount_point {
             fs::create_dir(&folder).unwrap();
+            append(folder.join(".gitkeep"), "");
             fs::File::open(&folder).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
         }
         let run = follow(dir.path(), pattern, first.saved);
         run.skip_millis(200_000);
+        if has_mount_point {
+            fs::remove_dir_all(&folder).unwrap();
+        }
         fs::rename(&away, &folder).unwrap();
 
         run.wait_for(&["two", "three"]);
