@@ -17,7 +17,8 @@ sources:
 stages:
   - parse: auto
   - extract: tools
-  - redact: {}                         # mask keys, tokens and passwords
+  - redact:                           # mask keys, tokens and passwords
+      payloads: remove                # `keep` keeps the arguments and results in protocol messages
   - enrich: { host: true }             # in a pod, the host name is the pod's name
 
 sinks:

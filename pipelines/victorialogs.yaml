@@ -12,7 +12,8 @@ stages:
   - parse: auto                       # find time, level, message and fields
   - extract: tools                    # tool calls, errors and durations
   - enrich: { host: true }
-  - redact: {}                        # mask keys, tokens and passwords
+  - redact:                           # mask keys, tokens and passwords
+      payloads: remove                # `keep` keeps the arguments and results in protocol messages
 
 sinks:
   victorialogs:

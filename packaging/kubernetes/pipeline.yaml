@@ -16,7 +16,8 @@ sources:
 stages:
   - parse: auto                       # find time, level, message and fields
   - extract: tools                    # tool calls, errors and durations
-  - redact: {}                        # mask keys, tokens and passwords
+  - redact:                           # mask keys, tokens and passwords
+      payloads: remove                # `keep` keeps the arguments and results in protocol messages
   - enrich: { labels: true, image: true }
 
 sinks:

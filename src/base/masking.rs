@@ -9,6 +9,7 @@ mod known_formats;
 mod literal_index;
 pub(crate) mod mask;
 mod nearby_words;
+pub mod own_secrets;
 mod pattern_search;
 pub(crate) mod private_keys;
 mod prose;
@@ -22,9 +23,16 @@ mod value_shapes;
 use mask::{SecretSpan, UnescapedLayers};
 use secret_patterns::SecretPatterns;
 
-/// Masks the secrets in a text that is not part of an event, with the default settings.
+static BUILT_IN: LazyLock<SecretPatterns> = LazyLock::new(SecretPatterns::default);
+
+/// Masks the secrets in a text that is not part of an event.
 pub fn mask_text(text: &str) -> String {
     overwritten(text, find_secrets(text))
+}
+
+/// The same without the secrets of the rules files.
+pub(crate) fn mask_built_in(text: &str) -> String {
+    overwritten(text, find_with(&BUILT_IN, text))
 }
 
 /// Masks a text from a log as `redact` does, which includes the copies of its secrets. In mcpp's own messages, a password
@@ -42,9 +50,15 @@ pub fn mask_log_text(text: &str) -> String {
 }
 
 fn find_secrets(text: &str) -> Vec<SecretSpan> {
-    static RULES: LazyLock<SecretPatterns> = LazyLock::new(SecretPatterns::default);
-    let mut found = Vec::new();
-    mask::search(&RULES, text.as_bytes(), false, &|_| false, &mut UnescapedLayers::default(), &mut found);
+    find_with(own_secrets::installed_patterns().unwrap_or_else(|| &BUILT_IN), text)
+}
+
+fn find_with(rules: &SecretPatterns, text: &str) -> Vec<SecretSpan> {
+    let (mut found, mut layers) = (Vec::new(), UnescapedLayers::default());
+    mask::search(rules, text.as_bytes(), false, &|_| false, &mut layers, &mut found);
+    for pattern in rules.patterns() {
+        pattern.search(text.as_bytes(), false, &mut layers, &mut found);
+    }
     found
 }
 

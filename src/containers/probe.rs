@@ -427,7 +427,7 @@ impl Prober {
             for path in paths {
                 let endpoint = format!("{address}{path}");
                 let Ok(url) = Url::parse(&endpoint) else { continue };
-                let shown = without_secrets(&url).to_string();
+                let shown = without_secrets(&url);
                 let error = match client::list_tools(
                     &self.http,
                     &url,

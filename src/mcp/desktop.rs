@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use crate::base::event::time::parse_rfc3339;
-use crate::base::event::{Nanos, Origin};
+use crate::base::event::{Nanos, Origin, SharedOrigin, Wrapping};
 use crate::base::sorting::IntoMap as _;
 pub use configuration::{ClientConfig, ServerEntry};
 
@@ -52,6 +52,13 @@ pub enum DesktopClient {
     Cursor,
     /// Visual Studio Code.
     VsCode,
+}
+
+/// Whether an origin's lines are from a desktop client's own log.
+pub fn is_client_log(origin: &SharedOrigin) -> bool {
+    let client = origin.origin.container.as_deref().and_then(|name| name.split_once('/'));
+    matches!(origin.wrapping, Some(Wrapping::Client { .. }))
+        || client.is_some_and(|(client, _)| client == DesktopClient::Cursor.as_str())
 }
 
 impl DesktopClient {

@@ -27,5 +27,5 @@ pub use inputs::backend_source;
 pub use outcome::{Layouts, ReadOutcome};
 pub use period::Period;
 pub use planned_read::{LogReadError, PlannedRead, ReadOptions};
-pub use request::{LINES, LastMetrics, LogRequest};
+pub use request::{LINES, LastMetrics, LogRequest, Masking};
 pub use seek::{Seek, TailSearch};

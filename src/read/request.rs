@@ -27,7 +27,7 @@ use crate::pipeline::sinks::shared::{AnySink, SendError, SummarySink};
 use crate::pipeline::skipping::field_need::FieldNeed;
 use crate::pipeline::skipping::{Dependence, RecordNeed, SearchTerms};
 use crate::pipeline::sources::shared::backlog_limit::TailLimit;
-use crate::pipeline::stages::{self, Stage};
+use crate::pipeline::stages::{self, Stage, redact};
 
 /// How long an idle series lasts. A deployment may be idle for a long time, and its counts must not reset.
 const FOLLOWED_SERIES_LIFE: &str = "30d";
@@ -42,6 +42,17 @@ pub const LINES: &str = "not event.kind == \"tool_call\"";
 /// Turns the sink that the plan has built into the command's own.
 type AttachSink = Box<dyn FnOnce(AnySink) -> AnySink>;
 
+/// Which records are masked after the last stage, before any sink sees them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Masking {
+    /// Those that a report may quote: all but the ordinary lines below WARN, and the calls that have succeeded.
+    Quoted,
+    /// Every record.
+    All,
+    /// None, as in `docker logs`.
+    Off,
+}
+
 /// Describes the logs to read and their receivers. It needs at least one sink.
 pub struct LogRequest {
     command: &'static str,
@@ -53,6 +64,7 @@ pub struct LogRequest {
     /// The command's own stage, and the number of listed stages before it.
     own_stage: Option<(usize, Box<dyn stages::Map>)>,
     reports_warnings: bool,
+    masking: Masking,
     /// What the caller's stages and sinks use of a record.
     demand: FieldDemand,
     context: ReadContext,
@@ -88,6 +100,7 @@ impl LogRequest {
             dir: stages.dir,
             own_stage: None,
             reports_warnings: true,
+            masking: Masking::Quoted,
             demand: FieldDemand::all(),
             context: ReadContext::default(),
         }
@@ -279,9 +292,14 @@ impl LogRequest {
         self.stages((!is_asked).then(|| json!({ "filter": { "where": LINES } })))
     }
 
-    /// Masks secrets with the defaults of the `redact` stage.
+    /// Masks every record at this point, so that the later stages see no secret either.
     pub fn redact(self) -> LogRequest {
-        self.stages([json!({ "redact": {} })])
+        self.stages([json!({ "redact": {} })]).masking(Masking::Off)
+    }
+
+    /// Replaces the default, [`Masking::Quoted`]. It has no effect once masking is off or done.
+    pub fn masking(self, masking: Masking) -> LogRequest {
+        if self.masking == Masking::Off { self } else { LogRequest { masking, ..self } }
     }
 
     /// Adds a sink of a registered kind. `entry` has the syntax of a pipeline file.
@@ -389,6 +407,7 @@ impl LogRequest {
             plan.stages.insert(at, PlannedStage { kind: "select", key: "main/select".into(), stage, schema });
         }
         drop_resent_events(&mut plan);
+        add_masking(&mut plan, self.masking);
         for (name, own) in self.sinks {
             let at = plan.branches.iter().position(|branch| branch.name == name);
             let mut branch = plan.branches.remove(at.expect("a valid plan has a branch per sink"));
@@ -398,6 +417,16 @@ impl LogRequest {
         let warnings = if self.reports_warnings { checked.report } else { Report::default() };
         Ok(PlannedRead { plan, warnings, context })
     }
+}
+
+fn add_masking(plan: &mut Plan, masking: Masking) {
+    let stage = match masking {
+        Masking::Quoted => redact::for_reports(),
+        Masking::All => redact::with_defaults(),
+        Masking::Off => return,
+    };
+    let schema = plan.stages.last().map(|last| last.schema.clone()).unwrap_or_default();
+    plan.stages.push(PlannedStage { kind: redact::KIND.name, key: "main/masking".into(), stage, schema });
 }
 
 /// Lets an archive's events pass once. `extract` shows which records are exported ones.

@@ -9,13 +9,13 @@ use crate::harness::{Mcpp, Process, mcpp, test_dir, wait_for, wait_until, write_
 
 const INCIDENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/incident.ndjson.gz");
 
-struct Client {
+pub struct Client {
     server: Process,
     last_id: u64,
 }
 
 impl Client {
-    fn start(command: Mcpp) -> Client {
+    pub fn start(command: Mcpp) -> Client {
         let mut client = Client { server: command.start_open(true), last_id: 0 };
         let me = json!({ "name": "test", "version": "1" });
         client.ask(
@@ -47,7 +47,7 @@ impl Client {
         })
     }
 
-    fn ask(&mut self, method: &str, params: Value) -> Value {
+    pub fn ask(&mut self, method: &str, params: Value) -> Value {
         let id = self.begin(method, params);
         self.result_of(id)
     }
@@ -290,4 +290,22 @@ fn a_period_that_starts_inside_a_private_key_shows_none_of_it() {
     let since = serde_json::from_str::<Value>(&start).unwrap()["at"].clone();
     let (_, data) = client.call("query", json!({ "query": "fields raw", "since": since }));
     assert!(rest.lines().take(2).all(|line| !data.contains(line)), "{data}");
+}
+
+#[test]
+fn text_that_a_person_cannot_see_is_escaped() {
+    let dir = test_dir();
+    let hidden = "\u{e0041}\u{200b}\u{202e}\u{fe0f}\u{3164}\u{9b}";
+    let line = json!({ "time": "2026-05-04T15:00:00Z", "level": "error", "msg": format!("größer{hidden}") });
+    let mut client = Client::start(mcpp(["mcp", &write_file(dir.path(), "a.log", format!("{line}\n"))]));
+
+    for (tool, arguments) in
+        [("report", json!({})), ("search_logs", json!({})), ("query", json!({ "query": "head 9" }))]
+    {
+        let (_, data) = client.call(tool, arguments);
+        assert!(
+            data.contains("größer\\udb40\\udc41") && !data.contains(|one| hidden.contains(one)),
+            "{data}"
+        );
+    }
 }

@@ -1,13 +1,14 @@
 //! What `redact` finds on request, and the routes that mask by default.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use serde_json::{Value, json};
 
 use crate::harness::choices::Choices;
 use crate::harness::mock_server::{HttpReply, MockServer};
-use crate::harness::{mcpp, test_dir, write_file};
+use crate::harness::{mcpp, test_dir, wait_until, write_file};
 
 /// The start of `printf a@b.org | openssl dgst -sha256 -hmac k`.
 const HASHED_MAIL: &str = "59abf5ed32ecd348";
@@ -241,6 +242,8 @@ fn section(pipeline: &str, key: &str) -> String {
 
 #[test]
 fn every_ready_made_pipeline_that_stores_or_sends_masks() {
+    const ANSWER: &str =
+        "\n{\"jsonrpc\":\"2.0\",\"id\":1,\"result\":{\"content\":[{\"text\":\"salary\"}]}}\n";
     const ONLY_SHOWING: [&str; 4] = ["blackhole", "console", "prometheus", "summary"];
     let storing =
         mcpp::pipeline::sinks::KINDS.iter().map(|kind| kind.name).filter(|name| !ONLY_SHOWING.contains(name));
@@ -262,9 +265,10 @@ fn every_ready_made_pipeline_that_stores_or_sends_masks() {
         write_file(dir.path(), "p.yaml", format!("sources: {{ in: {{ stdin: {{}} }} }}\n{stages}{sinks}"));
         let run = mcpp(["run", "p.yaml", "--once", "--dry-run"]).env("AWS_EC2_METADATA_DISABLED", "true");
         let run = run.env("LOGS_URL", "http://127.0.0.1:1/logs");
-        let done = run.current_dir(dir.path()).stdin(SECRET_LINE).output().assert_code(0);
+        let done = run.current_dir(dir.path()).stdin([SECRET_LINE, ANSWER].concat()).output().assert_code(0);
         let sent = done.text();
-        assert!(sent.contains(" <- ") && !sent.contains("hunter2"), "{}: {sent}", path.display());
+        let has_leak = sent.contains("hunter2") || sent.contains("salary");
+        assert!(sent.contains(" <- ") && !has_leak, "{}: {sent}", path.display());
         checked += 1;
     }
     assert!(checked > 20, "{checked}");
@@ -274,7 +278,7 @@ fn every_ready_made_pipeline_that_stores_or_sends_masks() {
 fn every_pipeline_of_the_chart_with_sinks_masks() {
     let templates = Path::new(env!("CARGO_MANIFEST_DIR")).join("packaging/helm/mcpp/templates");
     let shared = std::fs::read_to_string(templates.join("_helpers.tpl")).unwrap();
-    assert!(shared.contains("{{- define \"mcpp.stages\" -}}\n- redact: {}\n"));
+    assert!(shared.contains("{{- define \"mcpp.stages\" -}}\n- redact: { payloads: "));
 
     let texts = glob::glob(templates.join("*.yaml").to_str().unwrap()).unwrap();
     let texts = texts.map(|path| std::fs::read_to_string(path.unwrap()).unwrap());
@@ -282,8 +286,82 @@ fn every_pipeline_of_the_chart_with_sinks_masks() {
     assert!(!with_sinks.is_empty());
     for stages in with_sinks.iter().map(|text| section(text, "stages")) {
         assert!(
-            stages.contains("\n  - redact: {}\n") || stages.contains("include \"mcpp.stages\""),
+            stages.contains("\n  - redact: { payloads: ") || stages.contains("include \"mcpp.stages\""),
             "{stages}"
         );
+    }
+}
+
+#[test]
+fn the_copies_of_a_password_leave_the_scheme_and_host_of_an_address() {
+    for (line, expected) in [
+        (
+            "no postgres://postgres:postgres@postgres:5432/postgres",
+            "no postgres://********:********@postgres:5432/********",
+        ),
+        (
+            "password=postgres at postgresql://my-postgres.svc, not postgres",
+            "password=******** at postgresql://my-postgres.svc, not ********",
+        ),
+        (
+            "token=x7Kq92mPz at https://x7Kq92mPz.example.com",
+            "token=********* at https://*********.example.com",
+        ),
+        (
+            "password=swordfish at https://swordfish@example.com",
+            "password=********* at https://*********@example.com",
+        ),
+    ] {
+        assert_eq!(redact(&json!({}), &[line.to_owned()])[0].1, expected);
+    }
+}
+
+#[test]
+fn errors_that_differ_only_in_a_secret_are_one_group() {
+    let line = |secret| format!("2026-05-04T15:00:00Z ERROR no login with password={secret} today\n");
+    let report = mcpp(["analyze", "-", "--format=json"]).stdin(line("swordfish") + &line("hunter2")).output();
+    assert_eq!(report.json_document()["error_groups"][0]["count"], 2);
+}
+
+#[test]
+fn other_users_cannot_read_an_exported_log_or_a_report() {
+    for command in [["logs", "-"], ["analyze", "--format=html"]] {
+        let dir = test_dir();
+        let path = dir.path().join("out");
+        mcpp(command).args([Path::new("-o"), &path]).stdin("ERROR no stock\n").output().assert_code(0);
+        assert_eq!(path.metadata().unwrap().permissions().mode() & 0o007, 0, "{command:?}");
+    }
+}
+
+#[test]
+fn no_message_shows_a_secret_in_the_path_of_an_address() {
+    const TOKEN: &str = "Zx8kQ2mN7pL4vB9wR3tY6u";
+    let server = MockServer::start(|_| HttpReply::status(503));
+    let url = format!("{}/{TOKEN}/${{TEAM}}", server.url());
+    let oauth2 = json!({ "token_url": url, "client_id": "id", "client_secret": "secret" });
+
+    for sink in [
+        json!({ "http": { "url": url } }),
+        json!({ "http": { "url": server.url(), "auth": { "oauth2": oauth2 } } }),
+        json!({ "loki": { "url": url } }),
+        json!({ "otlp": { "url": url } }),
+        json!({ "elasticsearch": { "endpoints": [url], "index": "logs" } }),
+        json!({ "s3": { "endpoint": url, "bucket": "logs", "region": "here" } }),
+    ] {
+        let dir = test_dir();
+        write_file(dir.path(), "in.log", "a line\n");
+        let sources = json!({ "in": { "file": { "paths": ["in.log"] } } });
+        write_file(dir.path(), "p.yaml", json!({ "sources": sources, "sinks": { "out": sink } }).to_string());
+        let run = mcpp(["run", "p.yaml", "--data-dir=data"]).current_dir(dir.path()).env("TEAM", "zebra");
+        let run = run.env("AWS_ACCESS_KEY_ID", "id").env("AWS_SECRET_ACCESS_KEY", "secret").start();
+
+        wait_until("the address", || run.stderr_so_far().contains(&server.url()));
+        let messages = run.kill().stderr;
+        assert!(!messages.contains(TOKEN) && !messages.contains("zebra"), "{messages}");
+    }
+
+    for command in ["tools", "benchmark"] {
+        let messages = mcpp([command, &format!("{}/{TOKEN}/mcp", server.url())]).output().stderr;
+        assert!(messages.contains("/***/mcp") && !messages.contains(TOKEN), "{messages}");
     }
 }

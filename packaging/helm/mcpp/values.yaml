@@ -22,6 +22,9 @@ select:
   excludeContainers: []   # such as istio-*
   ownPods: false          # let the above select this release's aggregators and monitor; with a console sink, that is a loop
 
+# `keep` also sends the arguments and results in the protocol messages of stdio servers.
+payloads: remove
+
 # Stages as in a pipeline file. They run once for each event, after the chart's `parse`, `extract`, `redact` and `enrich`: in the
 # agents, and without Kafka also on the monitor's own copy of the logs. Metrics and alerts see the result, so put a filter for one
 # destination into that sink's `stages`. Helm sorts the keys of a map, so give dependent assignments separate `set` stages.

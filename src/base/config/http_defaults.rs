@@ -28,26 +28,25 @@ pub fn plain_client(timeout: Duration) -> reqwest::Result<reqwest::Client> {
     client().tls_certs_only([]).no_proxy().pool_max_idle_per_host(0).timeout(timeout).build()
 }
 
-/// The URL without credentials and without its query, which may contain some.
-pub fn without_secrets(url: &Url) -> Url {
+/// The URL for display, without credentials, its query, or the tokens that some services take in the path.
+pub fn without_secrets(url: &Url) -> String {
     let mut url = url.clone();
     url.set_query(None);
     url.set_fragment(None);
     // These fail only for URLs that cannot have credentials.
     let _ = url.set_username("");
     let _ = url.set_password(None);
-    url
+
+    let tokens = Vec::from_iter(secret_masking::tokens(url.as_str()));
+    let parts = url.path().split('/').map(|part| if tokens.contains(&part) { "***" } else { part });
+    let path = secret_masking::mask(&Vec::from_iter(parts).join("/"));
+    url.set_path(&path);
+    url.into()
 }
 
-/// The URL for display, without secrets or a trailing `/`.
+/// The same without a trailing `/`.
 pub fn display_url(url: &Url) -> String {
-    let mut url = without_secrets(url);
-    // Some services take a token in the path.
-    let path = secret_masking::mask(url.path());
-    if path != url.path() {
-        url.set_path(&path);
-    }
-    url.as_str().trim_end_matches('/').to_owned()
+    without_secrets(url).trim_end_matches('/').to_owned()
 }
 
 /// The root cause. The outer errors only state that a request failed.

@@ -215,6 +215,8 @@ pub struct Batch {
     pub layout: Option<String>,
     /// Whether the stages that remove or replace fields leave `message` and `raw` as they are.
     pub keeps_text: bool,
+    /// Whether a `parse` has read the rows' lines.
+    pub is_parsed: bool,
     /// The fields whose text a `parse` has read.
     pub parsed_fields: Vec<Field>,
     /// The text of each value that a pattern has converted, after the field's key; in the order of the keys.
@@ -258,6 +260,7 @@ impl Batch {
             counts: BatchCounts::default(),
             layout: None,
             keeps_text: false,
+            is_parsed: false,
             parsed_fields: Vec::new(),
             converted: Vec::new(),
             columns: Vec::new(),
@@ -283,6 +286,7 @@ impl Batch {
         (self.previous_time, self.watermark, self.unconfirmed_times) = (NO_TIME, NO_TIME, [Nanos::MAX; 3]);
         self.unicode_escapes = true;
         self.keeps_text = false;
+        self.is_parsed = false;
         self.parsed_fields.clear();
         self.date_orders = DateOrders::ANY;
         self.is_shipped = false;

@@ -342,7 +342,13 @@ fn is_value(word: &str) -> bool {
             && !dotted::is_failure_event(word)
             && !traceback::is_exception_class(word)
     };
-    has_number() || is_path() || word.trim_matches('@').contains('@') || dotted::is_address(word)
+    // `redact` writes a star for each byte of a secret.
+    let is_masked = || word.contains("****");
+    has_number()
+        || is_masked()
+        || is_path()
+        || word.trim_matches('@').contains('@')
+        || dotted::is_address(word)
 }
 
 /// Returns the pattern of each mask, in the same order.

@@ -63,3 +63,31 @@ pub fn before_host(text: &[u8], at: usize) -> Option<Range<usize>> {
     let is_url = memchr::memmem::find(&text[login..at], b"://").is_some() || text[start] == b'\\';
     (!is_url && evidence.is_in(&text[start..at])).then_some(start..at)
 }
+
+/// Whether a copy of a secret is a URL's scheme or host, or an ordinary word in one of these, as the password `postgres` may be.
+pub fn is_public_part(text: &[u8], copy: &Range<usize>) -> bool {
+    const MAX_AUTHORITY: usize = 512;
+    let is_in_name = |byte: &&u8| byte.is_ascii_alphanumeric() || b"+-._".contains(byte);
+    let (before, after) = (&text[..copy.start], &text[copy.end..]);
+    let start = copy.start - before.iter().rev().take(MAX_AUTHORITY).take_while(is_in_name).count();
+    let end = copy.end + after.iter().take(MAX_AUTHORITY).take_while(is_in_name).count();
+
+    // A random secret may be a subdomain.
+    let secret = &text[copy.clone()];
+    let is_whole_name = (start..end) == *copy && secret.iter().all(|byte| is_in_name(&byte));
+    if !is_whole_name && !secret.iter().all(u8::is_ascii_lowercase) {
+        return false;
+    }
+    if text[end..].starts_with(b"://") || text[end..].starts_with(b":\\/\\/") {
+        return true;
+    }
+
+    let ends_authority = |byte: &u8| byte.is_ascii_whitespace() || b"/?#\"'".contains(byte);
+    let user_len =
+        text[..start].iter().rev().take(MAX_AUTHORITY).take_while(|byte| !ends_authority(byte)).count();
+    let (head, user) = text[..start].split_at(start - user_len);
+    let mut rest = text[end..].iter().take(MAX_AUTHORITY).take_while(|byte| !ends_authority(byte));
+    (head.ends_with(b"://") || head.ends_with(b":\\/\\/"))
+        && (user.is_empty() || user.ends_with(b"@"))
+        && !rest.any(|byte| *byte == b'@')
+}

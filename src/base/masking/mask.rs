@@ -11,6 +11,7 @@ use std::ops::Range;
 use crate::base::event::escape::unescape_into;
 use crate::base::lexer::{ansi, json};
 
+use super::addresses;
 use super::json_layout::{self, JsonLayout, JsonPlace, JsonScalar, ScalarKind};
 use super::secret_patterns::{SecretHint, SecretPatterns, in_json_number};
 use super::secret_values::Mask;
@@ -408,7 +409,7 @@ pub fn find_copies(
                     continue;
                 }
                 if let Some(parts) = match_wrapped(text, start, secret) {
-                    for part in parts {
+                    for part in parts.into_iter().filter(|part| !addresses::is_public_part(text, part)) {
                         let mask = if in_json_number(text, &part) { Mask::Zero } else { Mask::Stars };
                         add(text, part, mask, to_stored, &mut copies);
                     }

@@ -4,7 +4,6 @@
 //! * A closed pipe (`mcpp … | head`) stops the sink silently, unless `ignore_closed` is set.
 //! * Unwritten output stays buffered and is written first, so a retry prints nothing twice.
 
-use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard};
@@ -412,7 +411,7 @@ impl Sink for Console {
 
     fn open(&self, _: Option<&Value>) -> Result<(), SendError> {
         if let Some(path) = &self.path {
-            let file = File::create(path).map_err(|cause| self.error(cause))?;
+            let file = super::file::create_output(path).map_err(|cause| self.error(cause))?;
             self.lock().out = Box::new(file);
         }
         Ok(())

@@ -222,6 +222,9 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     let (index, mut client) = (index?, client?);
     client.set_usual_aws_service("es");
     endpoints.iter().for_each(|endpoint| client.use_endpoint(endpoint));
+    for (at, url) in settings.endpoints.iter().enumerate() {
+        client.mask_path(url, given, &["endpoints", &at.to_string()]);
+    }
     Some(AnySink::Network(Box::new(Elasticsearch {
         index,
         operation: settings.operation,

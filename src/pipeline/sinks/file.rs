@@ -44,6 +44,7 @@ mod mode;
 pub mod rotated_files;
 pub mod scope;
 use file_set::FileSet;
+pub use mode::create_output;
 use mode::{FileMode, open};
 use rotated_files::{EarlierRuns, RotatedFiles};
 use scope::{ArchivedScope, SCOPE_KEY};

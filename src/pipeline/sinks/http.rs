@@ -195,7 +195,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     }
     let (pattern, endpoint, mut client) = (template?, endpoint?, client?);
     client.use_endpoint(&endpoint);
-    client.mask_path(&settings.url, given);
+    client.mask_path(&settings.url, given, &["url"]);
     for (name, value) in &settings.headers {
         client.mask_header(name, value, given);
     }

@@ -234,7 +234,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     }
     let (mut endpoint, mut client, line) = (endpoint?, client?, line?);
     client.use_endpoint(&endpoint);
-    client.mask_path(&settings.url, given);
+    client.mask_path(&settings.url, given, &["url"]);
     if endpoint.url.path() == "/" {
         endpoint.url.set_path(PUSH_PATH);
     }

@@ -184,7 +184,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
     }
     let (mut endpoint, mut client) = (endpoint?, client?);
     client.use_endpoint(&endpoint);
-    client.mask_path(&settings.url, given);
+    client.mask_path(&settings.url, given, &["url"]);
     let endpoint = if is_grpc {
         let display_url = client.display_url(&endpoint.url);
         // A configured path is a prefix for the gRPC method path.

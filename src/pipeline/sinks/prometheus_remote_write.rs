@@ -140,7 +140,7 @@ impl RemoteServer {
             .map(|client| client.with_headers(&settings.headers, given, diags));
         let (mut endpoint, mut client) = (endpoint?, client?);
         client.use_endpoint(&endpoint);
-        client.mask_path(&settings.url, given);
+        client.mask_path(&settings.url, given, &["url"]);
         if endpoint.url.path() == "/" {
             endpoint.url.set_path(PATH);
         }

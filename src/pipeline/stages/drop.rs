@@ -11,6 +11,7 @@ use crate::pipeline::expr::field_refs::{self, FieldNames};
 use crate::pipeline::stages::fields::field_path::{BoundPath, FieldPath};
 use crate::pipeline::stages::fields::labels;
 use crate::pipeline::stages::fields::text_edit::{NewMessage, TextEditor, field_of_key};
+use crate::pipeline::stages::fields::unparsed_fields::{Selection, UnparsedFields};
 use crate::pipeline::stages::watch::{StepList, Steps};
 
 use super::{Concealment, Map, Stage, StageKind};
@@ -59,8 +60,9 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
             diags.error(range, format!("`{name}` cannot be dropped: {reason}"), "protected field", None);
         }
     }
-    let paths = names.as_slice().iter().map(|name| FieldPath::with_wildcards(name)).collect();
-    Some(Stage::Map(Box::new(Drop { names, paths, steps: Steps::default() })))
+    let paths = Vec::from_iter(names.as_slice().iter().map(|name| FieldPath::with_wildcards(name)));
+    let unparsed = UnparsedFields::new(Selection::Drop, paths.iter().map(FieldPath::in_record));
+    Some(Stage::Map(Box::new(Drop { names, paths, unparsed, steps: Steps::default() })))
 }
 
 /// Returns the reason why a field cannot be removed or renamed, if any.
@@ -75,6 +77,7 @@ pub(super) fn protection_reason(name: &str) -> Option<&'static str> {
 struct Drop {
     names: FieldNames,
     paths: Vec<FieldPath>,
+    unparsed: UnparsedFields,
     steps: Steps,
 }
 
@@ -119,6 +122,7 @@ impl Map for Drop {
             }
         }
 
+        self.unparsed.edit(batch);
         self.paths.iter().for_each(|path| clear(batch, path.field));
     }
 }

@@ -5,5 +5,7 @@ pub mod field_path;
 pub mod field_writer;
 pub mod keyed_state;
 pub mod labels;
+pub mod quoted_json;
 pub mod record_fields;
 pub mod text_edit;
+pub mod unparsed_fields;

@@ -16,6 +16,7 @@ use crate::pipeline::stages::fields::field_path::{BoundPath, FieldPath, store};
 use crate::pipeline::stages::fields::labels;
 use crate::pipeline::stages::fields::record_fields;
 use crate::pipeline::stages::fields::text_edit::{NewMessage, TextEditor};
+use crate::pipeline::stages::fields::unparsed_fields::{Selection, UnparsedFields};
 use crate::pipeline::stages::watch::{StepList, Steps};
 
 use super::drop::clear;
@@ -44,7 +45,8 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
     // An alias such as `severity` also keeps the field that it is parsed into.
     let fields = named.flat_map(|field| std::iter::once(field).chain(field.alias_target())).collect();
     let keeps_text = paths.iter().any(|path| matches!(path.field, Field::MESSAGE | Field::RAW));
-    Some(Stage::Map(Box::new(Keep { names, paths, fields, keeps_text, steps: Steps::default() })))
+    let unparsed = UnparsedFields::new(Selection::Keep, paths.iter().map(FieldPath::in_record));
+    Some(Stage::Map(Box::new(Keep { names, paths, fields, keeps_text, unparsed, steps: Steps::default() })))
 }
 
 const ALWAYS: [Field; 6] =
@@ -56,6 +58,7 @@ struct Keep {
     /// The fields that are kept whole.
     fields: Vec<Field>,
     keeps_text: bool,
+    unparsed: UnparsedFields,
     steps: Steps,
 }
 
@@ -161,6 +164,9 @@ impl Map for Keep {
             }
         }
 
+        if edits_text {
+            self.unparsed.edit(batch);
+        }
         for field in columns {
             if !partial.contains(&field) {
                 batch.remove_column(field);

@@ -331,6 +331,7 @@ impl Parse {
         f: impl FnOnce(MultilineBatch<'_>),
     ) {
         batch.keeps_text |= self.keeps_text;
+        batch.is_parsed = true;
         batch.has_detected_format = matches!(self.format, ParseFormat::Auto);
 
         // Take the scratch out while in use, so that a panic leaves it empty rather than inconsistent.

@@ -13,18 +13,16 @@
 
 use std::ops::Range;
 
-use ring::hmac;
-
 use crate::base::config::{Diags, Settings};
-use crate::base::event::{Batch, Cell, Field, FieldType, RecordField, Schema, Span, json};
+use crate::base::event::{Batch, Cell, Field, RecordField, Schema, Span, json};
 use crate::base::masking::json_layout::{self, JsonScalar, ScalarKind};
 use crate::base::masking::mask::{self, SecretSpan, UnescapedLayers, is_whole_word};
+use crate::base::masking::own_secrets::OwnSecrets;
 use crate::base::masking::private_keys;
 use crate::base::masking::secret_names::{self, NameKind};
 use crate::base::masking::secret_patterns::SecretPatterns;
 use crate::base::masking::secret_values::is_secret_value;
 use crate::base::masking::value_patterns::{AddressKinds, CustomPattern};
-use crate::pipeline::stages::fields::field_path::FieldPath;
 use crate::pipeline::stages::fields::record_fields;
 use crate::pipeline::stages::watch::StepList;
 
@@ -35,10 +33,16 @@ mod clean_fields;
 mod labels;
 mod masked_keys;
 mod open_keys;
+mod payloads;
+mod quoted_rows;
+mod settings;
 
 use chosen_values::{BatchValues, ChosenValues, Replacement};
 use clean_fields::CleanFields;
 use open_keys::{MAX_KEY_RECORDS, OpenKeys};
+use payloads::Payloads;
+use settings::PayloadSetting;
+pub use settings::{RedactSettings, SecretSettings};
 
 /// A record with more keys gets a full search, which costs less than finding the key at each hit.
 const MAX_SCANNED_KEYS: usize = 64;
@@ -54,181 +58,29 @@ pub const KIND: StageKind = StageKind {
     build,
 };
 
-/// Overwrites secrets with `*`: the values of names such as `password`, the tokens of providers, credentials in addresses,
-/// and private keys. [Masking](../concepts/masking.md) shows what it finds. Put it after `parse`. `redact: {}` uses the
-/// defaults.
-///
-/// Example: `redact: { fields: [email], patterns: ["CUST-[0-9]+"] }`.
-#[derive(serde::Deserialize, schemars::JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct RedactSettings {
-    /// Also mask e-mail addresses.
-    #[serde(default)]
-    email: bool,
-    /// Also mask IPv4 and IPv6 addresses.
-    #[serde(default)]
-    ip: bool,
-    /// Regular expressions for additional secrets. The whole match is masked, unless a group is named `secret`:
-    /// `'order (?P<secret>\d+)'`. A pattern sees each value by itself, so `^` and `$` mean its start and end.
-    #[serde(default)]
-    patterns: Vec<String>,
-    /// Additional names whose values are secret, such as `x-session`. Case, `_` and `-` are ignored, and each matches the end
-    /// of a name: `id` also covers `paid`. Use `fields` for exactly one.
-    #[serde(default)]
-    names: Vec<String>,
-    /// Fields whose values are masked wherever the event has them, also in `message` and `raw`.
-    #[serde(default)]
-    fields: Vec<String>,
-    /// What replaces the values that `fields`, `patterns`, `email` and `ip` select.
-    #[serde(default)]
-    with: ReplaceWith,
-    /// The secret key for `with: hash`, such as `"${HASH_KEY}"`.
-    #[serde(default)]
-    key: Option<String>,
-}
-
-impl RedactSettings {
-    fn selects_values(&self) -> bool {
-        self.email || self.ip || !self.fields.is_empty() || !self.patterns.is_empty()
-    }
-}
-
-/// What replaces a value.
-#[derive(Clone, Copy, Default, serde::Serialize, serde::Deserialize, schemars::JsonSchema)]
-#[serde(rename_all = "lowercase")]
-enum ReplaceWith {
-    /// Stars.
-    #[default]
-    Stars,
-    /// A keyed hash, which is the same for the same value.
-    Hash,
-}
-
-fn read_replacement(
-    config: &RedactSettings,
-    settings: &Settings<'_>,
-    diags: &mut Diags,
-) -> Option<Replacement> {
-    let (setting, message, help) = match (config.with, config.key.as_deref()) {
-        (ReplaceWith::Stars, None) => return Some(Replacement::Stars),
-        (ReplaceWith::Stars, Some(_)) => ("key", "`key` applies only to hashes", "add `with: hash`"),
-        (ReplaceWith::Hash, None | Some("")) => (
-            "with",
-            "a hash needs a key, or anyone could test a guess",
-            "add `key: \"${HASH_KEY}\"`, with the output of `openssl rand -hex 32`",
-        ),
-        (ReplaceWith::Hash, _) if !config.selects_values() => (
-            "with",
-            "there is nothing to hash",
-            "add `fields`, `patterns`, `email` or `ip`; secrets always become stars",
-        ),
-        (ReplaceWith::Hash, Some(key)) => {
-            return Some(Replacement::Hash(hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes())));
-        }
-    };
-    diags.error(settings.range_at(&[setting]), message, "here", Some(help.to_owned()));
-    None
-}
-
-/// Reports the fields that are no text of the event itself.
-fn check_fields(names: &[String], settings: &Settings<'_>, diags: &mut Diags) {
-    for (at, name) in names.iter().enumerate() {
-        if name.split('.').any(|part| part.contains('*') && part != "*") {
-            let help = "write `*` for a whole part, as in `headers.*`; a list needs none, as in `items.sku`"
-                .to_owned();
-            diags.error(
-                settings.range_at(&["fields", &at.to_string()]),
-                "a wildcard cannot stand for a part of a key",
-                "this field",
-                Some(help),
-            );
-        }
-
-        let field = FieldPath::new(name).field;
-        let is_of_source = field.is_label()
-            || matches!(
-                field,
-                Field::ID | Field::STREAM | Field::DEPLOYMENT | Field::TEMPLATE | Field::CONTAINER
-            );
-        if is_of_source || field.known().is_some_and(|known| known.ty != FieldType::Text) {
-            let help = format!("write `record.{name}` for the record's own field, or use `drop` or `set`");
-            let range = settings.range_at(&["fields", &at.to_string()]);
-            diags.error(
-                range,
-                format!("the built-in field `{name}` cannot be masked"),
-                "this field",
-                Some(help),
-            );
-        }
-    }
-}
-
 fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
     let config: RedactSettings = settings.read(diags)?;
-    let mut patterns = Vec::new();
-    for (at, pattern) in config.patterns.iter().enumerate() {
-        match regex::bytes::Regex::new(pattern) {
-            Ok(regex) if regex.is_match(b"") => {
-                let range = settings.range_at(&["patterns", &at.to_string()]);
-                let help = Some("write `+` or `{1,}` instead of `*`".to_owned());
-                diags.error(range, "this pattern matches the empty string", "this pattern", help);
-            }
-            Ok(regex) => patterns.push(CustomPattern::new(regex)),
-            Err(error) => {
-                let range = settings.range_at(&["patterns", &at.to_string()]);
-                let reason = error.to_string();
-                let last = reason.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned();
-                diags.error(range, format!("not a regular expression: {last}"), "this pattern", None);
-            }
-        }
-    }
-    for (at, name) in config.names.iter().enumerate() {
-        if secret_names::normalize(name).len() < 2 {
-            let range = settings.range_at(&["names", &at.to_string()]);
-            diags.error(range, format!("`{name}` is not a valid secret name"), "too short", None);
-        } else if let Some((_, key)) = name.rsplit_once('.') {
-            let range = settings.range_at(&["names", &at.to_string()]);
-            let help = format!(
-                "write `{key}` to mask it in nested objects too, or `{}` for the single key",
-                name.replace('.', "_")
-            );
-            diags.warning(
-                range,
-                format!("`{name}` matches one key, not a path"),
-                "nested values stay readable",
-                Some(help),
-            );
-        }
-    }
-    check_fields(&config.fields, settings, diags);
-    let replacement = read_replacement(&config, settings, diags)?;
+    let secrets = config.secrets().compile(settings, diags);
+    let replacement = config.read_replacement(settings, diags)?;
     if diags.has_errors() {
         return None;
     }
 
-    let addresses = AddressKinds::new(config.email, config.ip);
-    let (rules, chosen) = match replacement {
-        Replacement::Stars => {
-            let chosen = ChosenValues::new(&config.fields, AddressKinds::default(), Vec::new(), replacement);
-            (
-                SecretPatterns::new(addresses, patterns, &config.names),
-                (!config.fields.is_empty()).then_some(chosen),
-            )
-        }
-        Replacement::Hash(_) => {
-            let chosen = ChosenValues::new(&config.fields, addresses, patterns, replacement);
-            (SecretPatterns::new(AddressKinds::default(), Vec::new(), &config.names), Some(chosen))
-        }
-    };
-    Some(Stage::Map(Box::new(Redact { rules, chosen, open_keys: OpenKeys::default() })))
+    let payloads = (config.payloads == PayloadSetting::Remove).then(Payloads::default);
+    Some(Stage::Map(Box::new(Redact { payloads, ..Redact::new(secrets, replacement) })))
 }
 
 /// Builds the stage as `redact: {}` does.
 pub fn with_defaults() -> Stage {
+    Stage::Map(Box::new(Redact::new(OwnSecrets::default(), Replacement::Stars)))
+}
+
+/// The same for a report, which quotes only some records. A user's own secrets may be in any name, so then all are masked.
+pub fn for_reports() -> Stage {
+    let masks_quoted_only = OwnSecrets::installed().is_none();
     Stage::Map(Box::new(Redact {
-        rules: SecretPatterns::default(),
-        chosen: None,
-        open_keys: OpenKeys::default(),
+        masks_quoted_only,
+        ..Redact::new(OwnSecrets::default(), Replacement::Stars)
     }))
 }
 
@@ -236,6 +88,10 @@ struct Redact {
     rules: SecretPatterns,
     chosen: Option<ChosenValues>,
     open_keys: OpenKeys,
+    /// Set if it removes them.
+    payloads: Option<Payloads>,
+    /// See [`quoted_rows`].
+    masks_quoted_only: bool,
 }
 
 impl Map for Redact {
@@ -268,7 +124,41 @@ impl Map for Redact {
     }
 
     fn apply(&self, batch: &mut Batch) {
-        labels::mask(batch);
+        if !self.masks_quoted_only {
+            labels::mask(batch);
+        }
+        self.mask_values(batch);
+        // A secret that only an argument names may have a copy elsewhere, so this comes last.
+        if let Some(payloads) = &self.payloads {
+            payloads.remove(batch);
+        }
+    }
+}
+
+impl Redact {
+    /// A stage for these secrets and those of the rules files.
+    fn new(mut secrets: OwnSecrets, replacement: Replacement) -> Redact {
+        secrets.extend(OwnSecrets::installed().cloned().unwrap_or_default());
+        let (rules, chosen) = match replacement {
+            Replacement::Stars => {
+                let chosen =
+                    ChosenValues::new(&secrets.fields, AddressKinds::default(), Vec::new(), replacement);
+                (secrets.to_patterns(), (!secrets.fields.is_empty()).then_some(chosen))
+            }
+            Replacement::Hash(_) => {
+                let chosen = ChosenValues::new(
+                    &secrets.fields,
+                    secrets.addresses(),
+                    secrets.custom_patterns(),
+                    replacement,
+                );
+                (SecretPatterns::new(AddressKinds::default(), Vec::new(), &secrets.names), Some(chosen))
+            }
+        };
+        Redact { rules, chosen, open_keys: OpenKeys::default(), payloads: None, masks_quoted_only: false }
+    }
+
+    fn mask_values(&self, batch: &mut Batch) {
         let Some(chosen) = &self.chosen else {
             self.mask_secrets(batch, &BatchValues::default());
             return;
@@ -281,9 +171,7 @@ impl Map for Redact {
         }
         chosen.replace(batch, &values);
     }
-}
 
-impl Redact {
     /// Masks the secrets that are not among the chosen values, and returns their number.
     fn mask_secrets(&self, batch: &mut Batch, chosen: &BatchValues) -> u64 {
         let key_records = self.open_keys.take(&batch.partition.key);
@@ -309,14 +197,16 @@ impl Redact {
             key_records,
             searches_each_field: false,
         };
-        let mut cells = cells_by_row(batch, &self.rules);
+        let quoted = self.masks_quoted_only.then(|| quoted_rows::select(batch));
+        let is_selected = |row: usize| quoted.as_ref().is_none_or(|quoted| quoted.get(row) == Some(&true));
+        let mut cells = cells_by_row(batch, &self.rules, is_selected);
         let mut next = 0;
         for row in 0..batch.rows.len() {
             let first = next;
             while cells.get(next).is_some_and(|cell| cell.row as usize == row) {
                 next += 1;
             }
-            if batch.rows[row].alive() {
+            if batch.rows[row].alive() && is_selected(row) {
                 let before = redactor.masked;
                 redactor.redact_row(batch, row, &mut cells[first..next]);
                 if redactor.masked > before {
@@ -341,7 +231,11 @@ struct ColumnCell {
 }
 
 /// The columns' values, row by row, except text that the search of the raw record covers.
-fn cells_by_row(batch: &Batch, rules: &SecretPatterns) -> Vec<ColumnCell> {
+fn cells_by_row(
+    batch: &Batch,
+    rules: &SecretPatterns,
+    is_selected: impl Fn(usize) -> bool,
+) -> Vec<ColumnCell> {
     let mut cells = Vec::new();
     for (field, column) in batch.columns() {
         let crate::base::event::Column::Sparse(values) = column else { continue };
@@ -355,7 +249,7 @@ fn cells_by_row(batch: &Batch, rules: &SecretPatterns) -> Vec<ColumnCell> {
                 .filter(|_| kind.is_none() && !rules.has_patterns());
             matches!((raw, cell), (Some(raw), Cell::Text(span)) if raw.contains(*span))
         };
-        for (row, cell) in values.iter().filter(|value| !is_covered(value)) {
+        for (row, cell) in values.iter().filter(|value| is_selected(value.0 as usize) && !is_covered(value)) {
             cells.push(ColumnCell { row: *row, field: *field, kind, cell: *cell });
         }
     }

@@ -20,7 +20,7 @@ use crate::pipeline::stages::fields::field_path::{
 };
 use crate::pipeline::stages::fields::field_writer::{FieldWriter, as_level, as_time, read_only_reason};
 use crate::pipeline::stages::fields::record_fields;
-use crate::pipeline::stages::fields::text_edit::{NewMessage, TextEditor};
+use crate::pipeline::stages::fields::text_edit::{NewMessage, TextEditor, field_of_key};
 use crate::pipeline::stages::watch::{StepList, Steps};
 
 use super::drop::{clear, protection_reason};
@@ -302,7 +302,9 @@ impl TakenValues {
     fn take_row(&mut self, batch: &mut Batch, row: usize, moves: &[Move<'_>]) {
         for (at, one) in moves.iter().enumerate() {
             let found = one.source.resolve(batch, row);
-            let is_parsed = !one.reads_assigned(&found) && record_fields::is_parsed(batch, row, found.path);
+            let is_parsed = !one.reads_assigned(&found)
+                && (record_fields::is_parsed(batch, row, found.path)
+                    || one.reads_message(batch, row, &found));
             let moved = MovedValue { row, rename: at, key: one.key, value: Cell::Missing, is_parsed };
             let has_moved = self.read(batch, moved, one, &found);
             if has_moved && found.covers_any() && !one.source.has_namesake(batch, row, &found) {
@@ -581,6 +583,15 @@ impl<'a> Move<'a> {
     /// Whether the value is outside the record.
     fn reads_assigned(&self, found: &ResolvedPath) -> bool {
         found.is_assigned || self.rename.from.field.is_label()
+    }
+
+    /// Whether the old name is the key that `parse` has read the message from.
+    fn reads_message(&self, batch: &Batch, row: usize, found: &ResolvedPath) -> bool {
+        let from = &self.rename.from;
+        let alias_of = from.field.alias_target();
+        alias_of == Some(Field::MESSAGE)
+            && !found.covers_any()
+            && field_of_key(batch, row, from.own_name(), alias_of) == alias_of
     }
 
     /// The value of exactly the old name. If `parse` has read that key as a built-in field, this is a copy of the field.

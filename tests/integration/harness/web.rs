@@ -89,6 +89,15 @@ impl Dashboard {
         lines.iter().map(|line| line["text"].as_str().unwrap().to_owned()).collect()
     }
 
+    /// The data of a stream's first event.
+    pub fn first_event(&self, params: &str) -> String {
+        let mut curl = self.curl(&format!("stream?{params}")).stdout(Stdio::piped()).spawn().unwrap();
+        let mut lines = BufReader::new(curl.stdout.take().unwrap()).lines().map_while(Result::ok);
+        let first = lines.find(|line| line.starts_with("data: ")).unwrap();
+        curl.kill().and_then(|()| curl.wait()).unwrap();
+        first
+    }
+
     /// Opens a stream, and returns the data of the events after the first.
     pub fn stream(&self, params: &str) -> impl Iterator<Item = Value> + use<> {
         let mut curl = self.curl(&format!("stream?{params}")).stdout(Stdio::piped()).spawn().unwrap();

@@ -43,7 +43,7 @@ labels: {{- include "mcpp.selector" . | nindent 2 }}
 
 {{/* The stages after `extract` for a line from a pod's log. Records from the topic have passed them. */}}
 {{- define "mcpp.stages" -}}
-- redact: {}
+- redact: { payloads: {{ .Values.payloads | default "remove" }} }
 - enrich: { labels: true, image: true{{ with .Values.clusterName }}, fields: { cluster: {{ quote . }} }{{ end }} }
 {{- with .Values.stages }}
 {{ toYaml . }}

@@ -2,7 +2,7 @@
 {{- define "mcpp.knownValues" -}}
 {{- $shared := "env, envFrom, extraVolumes, extraVolumeMounts, podAnnotations, podLabels" }}
 {{- $pod := print $shared ", serviceAccount, nodeSelector, tolerations, affinity, priorityClassName, podSecurityContext, securityContext, initContainers, extraContainers, dnsConfig, hostAliases, resources" -}}
-"": [image, clusterName, secret, select, stages, sinks, kafka, agent, aggregator, monitor, global, enabled, {{ $shared }}]
+"": [image, clusterName, secret, select, payloads, stages, sinks, kafka, agent, aggregator, monitor, global, enabled, {{ $shared }}]
 image.: [repository, tag, pullPolicy, pullSecrets]
 select.: [serversOnly, namespaces, labels, excludeNamespaces, excludeContainers, ownPods]
 kafka.: [brokers, topic, settings, readAs]

@@ -14,7 +14,7 @@ stages:
   {{- end }}
   - extract: tools
   {{- /* Other producers may write to the topic. */}}
-  - redact: {}
+  - redact: { payloads: {{ .Values.payloads | default "remove" }} }
 sinks: {{- include "mcpp.sinks" . | nindent 2 }}
 {{- end }}
 

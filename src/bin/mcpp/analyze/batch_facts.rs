@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::client_starts::{ClientLine, is_client_log};
+use super::client_starts::ClientLine;
 use super::error_text::ErrorText;
 use super::history::{ContainerEvent, LineKind};
 use super::sessions::loops::ComparableCalls;
@@ -16,6 +16,7 @@ use mcpp::mcp::calls::event_values::event_time;
 use mcpp::mcp::calls::failure_evidence::{Entry, for_each_entry};
 use mcpp::mcp::calls::signal_evidence::SignalEvidence;
 use mcpp::mcp::calls::tool_events::{ToolEvent, for_each_tool_event};
+use mcpp::mcp::desktop::is_client_log;
 
 /// Tool names are truncated to this length.
 pub(super) const MAX_TOOL_NAME_BYTES: usize = 256;

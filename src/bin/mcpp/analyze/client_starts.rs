@@ -6,12 +6,11 @@ use std::collections::VecDeque;
 
 use rustc_hash::FxHashMap;
 
-use mcpp::base::event::{Nanos, SECOND, SharedOrigin, Wrapping};
+use mcpp::base::event::{Nanos, SECOND};
 use mcpp::base::lexer::client_entry::own_line;
 use mcpp::base::sorting::SharedSort as _;
 use mcpp::base::text::human::{clean, failure_reason};
 use mcpp::mcp::calls::conversation::starts::{ProblemKind, Starts, describe_exit, last_lines};
-use mcpp::mcp::desktop::DesktopClient;
 
 /// Lines of output that are kept per start.
 const MAX_OUTPUT_LINES: usize = 60;
@@ -86,13 +85,6 @@ pub(super) struct ClientLine {
     stage: Stage,
     /// The output, or the client's reason for an end.
     text: String,
-}
-
-/// Whether the origin is a server in a desktop client's log.
-pub(super) fn is_client_log(origin: &SharedOrigin) -> bool {
-    let client = origin.origin.container.as_deref().and_then(|name| name.split_once('/'));
-    matches!(origin.wrapping, Some(Wrapping::Client { .. }))
-        || client.is_some_and(|(client, _)| client == DesktopClient::Cursor.as_str())
 }
 
 impl ClientLine {

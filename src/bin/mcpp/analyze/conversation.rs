@@ -5,7 +5,6 @@ use std::cmp::Reverse;
 use super::report::{ClientRow, Report, RequestRow, StartProblem, Timestamp, ToolChangeRow, ToolListRow};
 use super::totals::{Server, Totals};
 use mcpp::base::event::DAY;
-use mcpp::base::masking::mask_log_text;
 use mcpp::base::sorting::SharedSort as _;
 use mcpp::mcp::calls::conversation::starts::Problem;
 use mcpp::mcp::calls::tool_lists::{KnownLists, estimated_tokens};
@@ -33,12 +32,12 @@ fn add_problems(report: &mut Report, server: &Server) {
         |problem| StartProblem {
             server: server.name.clone(),
             kind: problem.kind,
-            cause: mask_log_text(&problem.seen.latest.1),
+            cause: problem.seen.latest.1.clone(),
             count: problem.seen.count,
             first: Timestamp(problem.first),
             last: Timestamp(problem.seen.latest.0),
             is_over: starts.is_over(problem),
-            stderr: Some(mask_log_text(&problem.stderr)).filter(|text| !text.is_empty()),
+            stderr: Some(problem.stderr.clone()).filter(|text| !text.is_empty()),
         },
     ));
 }

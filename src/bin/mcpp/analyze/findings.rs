@@ -14,11 +14,9 @@ use super::{conversation, failure_account, lifecycle};
 use crate::watch::health::Thresholds;
 use mcpp::base::event::{DAY, HOUR, Level, Nanos};
 use mcpp::base::lexer::pattern;
-use mcpp::base::masking::mask_log_text;
 use mcpp::base::sorting::{IntoMap as _, SharedSort as _};
 use mcpp::base::text::human::clean;
 use mcpp::mcp::calls::counts::Merge as _;
-use mcpp::mcp::calls::failure_evidence::LoggedCause;
 use mcpp::mcp::calls::tool_lists::estimated_tokens;
 
 /// Records that are further than this from the others have a wrong time.
@@ -42,10 +40,7 @@ pub fn to_report(mut totals: Totals, mut earlier: Option<(&str, Totals)>) -> Rep
     Totals::qualify_names(&mut Vec::from_iter(
         [&mut totals].into_iter().chain(earlier.as_mut().map(|(_, earlier)| earlier)),
     ));
-    let (mut exits, mut crash_loops, changes) = lifecycle::findings(&mut totals);
-    let causes =
-        exits.iter_mut().map(|exit| &mut exit.cause).chain(crash_loops.iter_mut().map(|run| &mut run.cause));
-    causes.flatten().for_each(|cause| *cause = mask_log_text(cause));
+    let (exits, crash_loops, changes) = lifecycle::findings(&mut totals);
     let patterns = patterns([&totals].into_iter().chain(earlier.as_ref().map(|(_, earlier)| earlier)));
     let groups = error_groups(&totals, &patterns);
     let compare = earlier.as_ref().map(|(against, earlier)| {
@@ -179,11 +174,8 @@ fn tool_rows(totals: &Totals) -> Vec<ToolRow> {
             p95_ms: durations.percentile(95.0).map(milliseconds),
             p99_ms: durations.percentile(99.0).map(milliseconds),
             max_ms: durations.max().map(milliseconds),
-            last_error: tool.last_error.as_ref().map(|(_, reason)| mask_log_text(reason)),
-            logged: tool
-                .logged
-                .clone()
-                .map(|cause| LoggedCause { text: mask_log_text(&cause.text), ..cause }),
+            last_error: tool.last_error.as_ref().map(|(_, reason)| reason.clone()),
+            logged: tool.logged.clone(),
             past_proxy: Some(tool.unrelayed).filter(|count| *count > 0),
             series: tool.series.buckets().iter().map(bucket).collect(),
         }
@@ -238,13 +230,11 @@ fn error_groups<'a>(totals: &'a Totals, patterns: &Patterns<'_>) -> Groups<'a> {
         let group = ErrorGroup {
             server: server.to_owned(),
             tool: tool_name(&key.tool),
-            pattern: mask_log_text(&key.mask),
+            pattern: key.mask.clone(),
             count: kinds.iter().map(|kind| kind.count).sum(),
             first: span.ends().map(|(first, _)| Timestamp(first)),
             last: span.ends().map(|(_, last)| Timestamp(last)),
-            example: example
-                .map(|(_, text)| mask_log_text(&clean(text.as_bytes(), false)))
-                .unwrap_or_default(),
+            example: example.map(|(_, text)| clean(text.as_bytes(), false).into_owned()).unwrap_or_default(),
             frame: key.frame.clone(),
             series: series.into_iter().collect(),
         };

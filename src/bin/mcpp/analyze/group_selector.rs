@@ -5,7 +5,6 @@ use super::error_text::ErrorText;
 use super::totals::FOLDED;
 use mcpp::base::event::{Event, Field, Level, Value};
 use mcpp::base::lexer::pattern;
-use mcpp::base::masking::mask_log_text;
 use mcpp::base::text::template::write_value;
 use mcpp::mcp::calls::conversation::is_relay_logger;
 
@@ -39,10 +38,6 @@ impl GroupSelector {
 
         let text =
             ErrorText::from_event(event, is_relay_logger(batch.value(index, Field::LOGGER)), &mut Vec::new());
-        let has_pattern = || {
-            pattern::covers(&self.pattern, &text.mask)
-                || self.pattern.contains("**") && pattern::covers(&self.pattern, &mask_log_text(&text.mask))
-        };
-        self.pattern == FOLDED || text.frame == self.frame && has_pattern()
+        self.pattern == FOLDED || text.frame == self.frame && pattern::covers(&self.pattern, &text.mask)
     }
 }

@@ -2,9 +2,10 @@
 //!
 //! The first block has mcpp's words. The second has the data, which may quote logs.
 
+use std::borrow::Cow;
 use std::sync::LazyLock;
 
-use regex::Regex;
+use regex::{Captures, Regex};
 use rmcp::model::{CallToolResult, ContentBlock};
 
 use mcpp::base::masking::mask_log_text;
@@ -46,6 +47,17 @@ fn json_length(letter: char) -> usize {
     }
 }
 
+/// Escapes the characters that a model would read but its user cannot see. JSON stays valid.
+fn reveal(line: &str) -> Cow<'_, str> {
+    static INVISIBLE: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r"[\p{Other}\p{Default_Ignorable_Code_Point}\p{Zl}\p{Zp}--\t]")
+            .expect("the pattern is valid")
+    });
+    INVISIBLE.replace_all(line, |found: &Captures<'_>| {
+        String::from_iter(found[0].encode_utf16().map(|unit| format!("\\u{unit:04x}")))
+    })
+}
+
 /// The first lines of a text.
 struct Start {
     text: String,
@@ -56,7 +68,7 @@ struct Start {
 impl Start {
     fn of(text: &str, mut room: usize) -> Start {
         let mut start = Start { text: String::new(), omitted_lines: 0, cut_lines: 0 };
-        for line in text.lines() {
+        for line in text.lines().map(reveal) {
             let mut length = 0;
             let end = line.char_indices().find(|(_, letter)| {
                 length += json_length(*letter);

@@ -1,6 +1,7 @@
 //! `mcpp analyze`: reports on the tools, errors and exits in recorded logs.
 
 use std::collections::BTreeSet;
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
@@ -25,6 +26,7 @@ use mcpp::base::text::json_yaml::to_json;
 use mcpp::base::wording::count;
 use mcpp::pipeline::engine::exit_code::{Ending, FinalAccount, Shortfall};
 use mcpp::pipeline::engine::input_watch::UnseenSignal;
+use mcpp::pipeline::sinks::file::create_output;
 use mcpp::read::arguments::{Arguments, Subject};
 use mcpp::read::inputs::Inputs;
 use mcpp::read::{Completeness, Period, ReadOutcome};
@@ -265,7 +267,8 @@ fn write(args: &AnalyzeArgs, report: &Report, title: &str) -> CommandResult {
     let Some(path) = &args.output else {
         return Ok(if colours { print_painted(&text) } else { print_data(&text) });
     };
-    std::fs::write(path, text).map_err(|cause| fail(format!("cannot write {}: {cause}", path.display())))?;
+    let written = create_output(path).and_then(|mut file| file.write_all(text.as_bytes()));
+    written.map_err(|cause| fail(format!("cannot write {}: {cause}", path.display())))?;
     Ok(DONE)
 }
 

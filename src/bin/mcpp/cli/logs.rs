@@ -26,6 +26,7 @@ use mcpp::pipeline::engine::input_watch::UnseenSignal;
 use mcpp::pipeline::engine::{Extent, SinkErrors};
 use mcpp::pipeline::expr::{Expr, fields_of};
 use mcpp::pipeline::stages::filter::Filter;
+use mcpp::read::Masking;
 use mcpp::read::arguments::Subject;
 use mcpp::read::inputs::Inputs;
 use mcpp::read::{Effect, LINES, LogRequest, Period, ReadOptions, ReadOutcome};
@@ -364,7 +365,7 @@ impl LogsArgs {
     ) -> Result<LogRequest, String> {
         inputs.lines.masks_secrets |= self.to.is_some() && !self.no_redact;
         let shutdown = if self.to.is_some() && !self.follow { forward::SHUTDOWN_TIMEOUT } else { "20s" };
-        let request = inputs.into_request("logs", period.since, self.extent());
+        let request = inputs.into_request("logs", period.since, self.extent()).masking(Masking::Off);
         let mut request =
             self.declare_question(request.within(period).covering(period).shutdown_timeout(shutdown));
         self.add_flag_sources(request.flags());

@@ -98,8 +98,8 @@ struct GlobalArgs {
     /// `mcpp::sources=debug`.
     #[arg(long, global = true, value_name = "LEVEL")]
     log: Option<String>,
-    /// Also recognise the tool calls that this rules file describes; repeatable. Default: ./mcpp-rules.yaml, else
-    /// ~/.config/mcpp/rules.yaml, else /etc/mcpp/rules/*.yaml.
+    /// Also recognise the tool calls and secrets that this rules file describes; repeatable. Default: ./mcpp-rules.yaml,
+    /// else ~/.config/mcpp/rules.yaml, else /etc/mcpp/rules/*.yaml.
     #[arg(long, global = true, value_name = "FILE")]
     rules: Vec<PathBuf>,
 }

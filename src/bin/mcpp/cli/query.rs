@@ -12,8 +12,8 @@ use crate::analyze::query::{Query, QueryError, QueryFormat};
 use mcpp::base::event::unix_now;
 use mcpp::pipeline::engine::exit_code::Ending;
 use mcpp::pipeline::stages::watch::remove_guesses;
-use mcpp::read::ReadOutcome;
 use mcpp::read::arguments::Subject;
+use mcpp::read::{Masking, ReadOutcome};
 
 const EXAMPLES: &str = "\
 Steps, joined by |:
@@ -59,7 +59,7 @@ pub(super) fn run_with_outcome(args: &QueryArgs) -> Result<(u8, ReadOutcome), Co
     let query = query.ok_or_else(|| CommandError::reported(USAGE))?.shown_in(args.input.shown_zone());
     let period = args.input.period(unix_now())?;
     let inputs = args.input.resolve_for_report(&args.input.arguments(Subject::Files), period)?;
-    let request = args.input.to_request(inputs, "query", period);
+    let request = args.input.to_request(inputs, "query", period).masking(Masking::Off);
     let request = query.declare_needs(request).with_calls_if_asked();
 
     let reader = InputReader::new()?;

@@ -1,4 +1,5 @@
-//! The user's rules files: entries for the program catalog, which apply to every `extract: tools` of the process.
+//! The user's rules files: entries for the program catalog, and secrets. They apply to every `extract: tools` and all masking of the
+//! process.
 
 use std::path::{Path, PathBuf};
 
@@ -12,9 +13,11 @@ use mcpp::base::config::report::Report;
 use mcpp::base::config::source_files::SourceFiles;
 use mcpp::base::config::validate::Validator;
 use mcpp::base::config::{Diags, Settings};
+use mcpp::base::masking::own_secrets::OwnSecrets;
 use mcpp::pipeline::plan::PipelineText;
 use mcpp::pipeline::plan::files::{read_file, yaml_files};
 use mcpp::pipeline::stages::extract::program_catalog::{self, CatalogFile, Program, Sample};
+use mcpp::pipeline::stages::redact::SecretSettings;
 use mcpp::pipeline::test_runner;
 
 /// A parsed rules file.
@@ -26,8 +29,8 @@ struct RulesFile {
 }
 
 impl RulesFile {
-    /// Validates a file and appends its entries to `programs`.
-    fn parse(file: &PipelineText, programs: &mut Vec<Program>) -> RulesFile {
+    /// Validates a file and appends its entries to `programs` and `secrets`.
+    fn parse(file: &PipelineText, programs: &mut Vec<Program>, secrets: &mut OwnSecrets) -> RulesFile {
         let (mut sources, mut diags) = (SourceFiles::default(), Diags::default());
         sources.add(&file.name, &file.folder, file.text.clone());
         let is_blank = file.text.lines().all(|line| line.trim().is_empty() || line.trim().starts_with('#'));
@@ -40,6 +43,12 @@ impl RulesFile {
         let root = root.filter(|_| !diags.has_errors());
         if let Some(node) = &root {
             programs.extend(program_catalog::compile(&Settings { node, dir: &file.folder }, &mut diags));
+        }
+        if let Some(node) = root.as_ref().and_then(|root| root.get("redact")) {
+            let settings = Settings { node, dir: &file.folder };
+            if let Some(own) = settings.read::<SecretSettings>(&mut diags) {
+                secrets.extend(own.compile(&settings, &mut diags));
+            }
         }
         RulesFile { sources, root, diags }
     }
@@ -72,9 +81,10 @@ pub(super) fn read(named: &[PathBuf]) -> Result<Vec<PipelineText>, CommandError>
 
 /// Installs the files' entries.
 fn install(texts: &[PipelineText]) -> Vec<RulesFile> {
-    let mut programs = Vec::new();
-    let files = texts.iter().map(|text| RulesFile::parse(text, &mut programs)).collect();
+    let (mut programs, mut secrets) = (Vec::new(), OwnSecrets::default());
+    let files = texts.iter().map(|text| RulesFile::parse(text, &mut programs, &mut secrets)).collect();
     program_catalog::install(programs);
+    secrets.install();
     files
 }
 

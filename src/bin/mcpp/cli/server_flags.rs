@@ -81,7 +81,7 @@ impl ServerFlags {
             let url = Url::parse(target).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
             let url = url.ok_or_else(|| usage("invalid URL; write http://HOST:PORT/PATH"))?;
             let listed = client::list_tools_at(&url, self.headers()?, Instant::now() + timeout).await;
-            (url.host_str().unwrap_or_default().to_owned(), Some(without_secrets(&url).to_string()), listed)
+            (url.host_str().unwrap_or_default().to_owned(), Some(without_secrets(&url)), listed)
         } else {
             return self.find_deployment(engine.connect().await?, target, timeout).await;
         };

@@ -18,6 +18,7 @@ use mcpp::base::event::time_resolution::DefaultZone;
 use mcpp::base::event::unix_now;
 use mcpp::base::wording::{count, grouped};
 use mcpp::pipeline::engine::exit_code::{Ending, Shortfall};
+use mcpp::read::Masking;
 use mcpp::read::Period;
 use mcpp::read::arguments::Subject;
 
@@ -95,8 +96,10 @@ pub fn run(args: &SessionsArgs) -> CommandResult {
     let period = input.period(unix_now())?;
     let is_text = args.format == SessionsFormat::Text;
     let inputs = input.resolve_for_report(&input.arguments(Subject::Files), period)?;
-    let request =
-        |period| input.to_request(inputs.clone(), "sessions", period).reads_all_parts().within(period);
+    let masking = if args.id.is_some() { Masking::All } else { Masking::Quoted };
+    let request = |period| {
+        input.to_request(inputs.clone(), "sessions", period).masking(masking).reads_all_parts().within(period)
+    };
 
     let reader = InputReader::new()?;
     let collector = SessionCollector::new(

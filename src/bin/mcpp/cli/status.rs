@@ -29,7 +29,6 @@ use crate::watch::polls::{EngineWatch, ProbeSettings, WatchSettings};
 use live_screen::LiveScreen;
 use mcpp::base::config::units::Interval;
 use mcpp::base::event::nanos;
-use mcpp::base::masking::mask_text;
 use mcpp::base::sorting::SharedSort as _;
 use mcpp::base::text::human;
 use mcpp::base::text::human::table::{Colour, TableCell, framed, pairs, wrap};
@@ -620,7 +619,7 @@ pub(super) fn problem_lines(
 }
 
 fn cause_lines(seen: &DeploymentHealth, width: Option<usize>) -> String {
-    let line = |cause: String| wrap(&format!("   {}", mask_text(&cause)), width);
+    let line = |cause: String| wrap(&format!("   {cause}"), width);
     seen.health.causes().into_iter().map(line).collect()
 }
 

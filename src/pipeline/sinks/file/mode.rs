@@ -81,6 +81,11 @@ pub(super) fn creating(mode: Option<u32>) -> OpenOptions {
     options
 }
 
+/// Creates or empties a command's output file. A new one gets the mode of a sink's files.
+pub fn create_output(path: &Path) -> io::Result<File> {
+    creating(None).write(true).truncate(true).open(path)
+}
+
 /// Replaces one of the sink's records of its files, atomically. An existing one keeps its mode.
 pub(super) fn replace(path: &Path, text: &str, mode: Option<u32>) -> io::Result<()> {
     let part = path.with_extension("mcpp-part");

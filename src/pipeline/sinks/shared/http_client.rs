@@ -245,12 +245,12 @@ impl HttpClient {
         format!("{}{}", &text[..path], self.secrets.mask(&text[path..]))
     }
 
-    /// Masks variable values in the path and query of the `url` setting, and tokens next to its fields. The host is not
+    /// Masks variable values in the path and query of the setting at `key`, and tokens next to its fields. The host is not
     /// masked, nor are ordinary path segments if the whole URL is one variable.
-    pub fn mask_path(&mut self, url: &str, settings: &Settings<'_>) {
+    pub fn mask_path(&mut self, url: &str, settings: &Settings<'_>, key: &[&str]) {
         let secrets = Arc::make_mut(&mut self.secrets);
         secrets.add_path_tokens(url);
-        secrets.add_expanded(url, path_start(url), settings, &["url"]);
+        secrets.add_expanded(url, path_start(url), settings, key);
     }
 
     /// Starts a request with the credentials attached.

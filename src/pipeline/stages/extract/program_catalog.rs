@@ -17,6 +17,7 @@ use super::program_parsers::ProgramParser;
 use super::record::RecordView;
 use crate::base::config::{Diags, Settings, document};
 use crate::base::sorting::SharedSort as _;
+use crate::pipeline::stages::redact::SecretSettings;
 
 /// The text of the built-in entries.
 pub const BUILT_IN_TEXT: &str = include_str!("programs.yaml");
@@ -26,7 +27,11 @@ pub const BUILT_IN_TEXT: &str = include_str!("programs.yaml");
 #[serde(deny_unknown_fields)]
 pub struct CatalogFile {
     /// The entries.
+    #[serde(default)]
     pub programs: Vec<Program>,
+    /// The user's own secrets.
+    #[serde(default)]
+    pub redact: SecretSettings,
 }
 
 /// One server, gateway or library.

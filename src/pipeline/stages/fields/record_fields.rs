@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use crate::base::event::key_path::{KeyPath, PathMatch};
-use crate::base::event::{Batch, Cell, Field, RecordField, RowFlags, Value};
+use crate::base::event::{Batch, Cell, Field, RecordField, RowFlags, Value, json};
 use crate::pipeline::expr::json_builder::JsonBuilder;
 use crate::pipeline::expr::json_edit::{self, CoveredValue, JsonEdit, json_of};
 
@@ -144,6 +144,12 @@ pub fn retain(batch: &mut Batch, row: usize, mut keep: impl FnMut(&mut Batch, us
     }
     let row = &mut batch.rows[row];
     row.fields_len = (end - row.fields_start as usize) as u16;
+}
+
+/// Stores the edited text of a value. JSON that is no longer valid becomes text.
+pub fn store_like(batch: &mut Batch, old: Cell, text: &[u8]) -> Cell {
+    let span = batch.text.push(text);
+    if matches!(old, Cell::Json(_)) && json::is_value(text) { Cell::Json(span) } else { Cell::Text(span) }
 }
 
 /// Appends a pair to a row. Returns `false` if the row is full.

@@ -111,6 +111,11 @@ impl TextEditor {
                 continue;
             }
 
+            // After a `rename` of the message's key, the field and the message are one value.
+            if new == Cell::Missing && old.value == Cell::Text(self.message) {
+                batch.rows[row].message = Span::EMPTY;
+            }
+
             let mut change = FieldChange::of_pair(batch, row, *old, new);
             if change.source.is_none() && change.evidence == Evidence::Position {
                 let count =

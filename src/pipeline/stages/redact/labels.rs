@@ -5,11 +5,11 @@
 use std::sync::Arc;
 
 use crate::base::event::Batch;
-use crate::base::masking::mask_text;
+use crate::base::masking::mask_built_in;
 
 fn masked(name: &str, value: &str) -> Option<String> {
     let member = serde_json::json!({ name: value }).to_string();
-    let masked = Some(mask_text(&member)).filter(|masked| *masked != member)?;
+    let masked = Some(mask_built_in(&member)).filter(|masked| *masked != member)?;
     let members = serde_json::from_str::<serde_json::Value>(&masked).unwrap_or_default();
     Some(members[name].as_str().map_or_else(|| "*".repeat(value.len()), str::to_owned))
 }

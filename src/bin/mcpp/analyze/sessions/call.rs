@@ -17,7 +17,6 @@ use mcpp::base::event::tool_calls::{
 use mcpp::base::event::{
     Batch, Cell, Event, Field, MILLISECOND, NO_TIME, Nanos, Origin, SECOND, Value, compose,
 };
-use mcpp::base::masking::mask_log_text;
 use mcpp::base::text::human::{CallLine, blank_controls, clean, result_text};
 use mcpp::base::text::template::write_value;
 use mcpp::mcp::calls::conversation::{for_each_relay_line, is_relay_logger};
@@ -199,8 +198,7 @@ impl<'a> Fields<'a> {
     }
 
     fn texts(&self, has_failed: bool) -> CallTexts {
-        let masked = |text: String| {
-            let mut text = mask_log_text(&text);
+        let shortened = |mut text: String| {
             text.truncate(text.floor_char_boundary(MAX_TEXT));
             text
         };
@@ -212,9 +210,9 @@ impl<'a> Fields<'a> {
             (self.value(ERROR_MARK) != Value::Missing).then(|| "its result reads like an error".to_owned())
         };
         CallTexts {
-            reason: reason.filter(|reason| !reason.is_empty()).map(masked),
-            arguments: self.bytes(ARGUMENTS).map(|json| masked(blank_controls(&clean(&json, true)))),
-            result: self.bytes(RESULT).map(|json| masked(result_text(&json))),
+            reason: reason.filter(|reason| !reason.is_empty()).map(shortened),
+            arguments: self.bytes(ARGUMENTS).map(|json| shortened(blank_controls(&clean(&json, true)))),
+            result: self.bytes(RESULT).map(|json| shortened(result_text(&json))),
         }
     }
 }

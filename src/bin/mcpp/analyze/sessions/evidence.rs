@@ -17,7 +17,6 @@ use mcpp::base::event::reducer::Reducer;
 use mcpp::base::event::{
     Batch, Event, Field, Level, MILLISECOND, MINUTE, NO_TIME, Nanos, Row, RowFlags, SECOND,
 };
-use mcpp::base::masking::mask_log_text;
 use mcpp::base::sorting::SharedSort as _;
 use mcpp::base::text::human::failure_reason;
 use mcpp::mcp::calls::conversation::is_relay_logger;
@@ -207,7 +206,7 @@ impl Reducer for EvidenceCollector {
                 continue;
             };
             for window in self.windows_in(times.clone()) {
-                let text = mask_log_text(&failure_reason::of_record(&Event { batch, index }));
+                let text = failure_reason::of_record(&Event { batch, index });
                 let (time, severity) = (Timestamp(window.start.max(*times.start())), row.level);
                 if !text.is_empty() {
                     found.lines.push((

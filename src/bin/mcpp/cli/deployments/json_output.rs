@@ -15,7 +15,6 @@ use crate::watch::health::status_text;
 use crate::watch::health::{DeploymentHealth, Health, HealthLevel};
 use mcpp::base::event::pod::NODE_LABEL;
 use mcpp::base::event::{Nanos, SECOND, time};
-use mcpp::base::masking::mask_text;
 use mcpp::base::text::json_yaml::{Quoted, decimal, non_empty, object};
 use mcpp::containers::EngineProduct;
 use mcpp::containers::deployment::{ContainerState, Deployment, HealthCheck};
@@ -64,9 +63,9 @@ fn uptime_seconds(observed: &DeploymentHealth) -> Option<i64> {
     Some(observed.uptime()? / SECOND)
 }
 
-/// The causes of the worst findings, masked.
+/// The causes of the worst findings.
 pub(in crate::cli) fn causes(health: &Health) -> Option<Vec<Quoted<String>>> {
-    non_empty(health.causes().into_iter().map(|cause| Quoted(mask_text(&cause))))
+    non_empty(health.causes().into_iter().map(Quoted))
 }
 
 fn rfc3339(time: Option<Nanos>) -> Option<Quoted<String>> {

@@ -6,7 +6,6 @@ use super::ONLY_RUNS;
 use crate::analyze::report::Timestamp;
 use crate::watch::health::DeploymentHealth;
 use crate::watch::health::status_text::{probe_error, recent_calls};
-use mcpp::base::masking::mask_log_text;
 use mcpp::base::text::json_yaml::to_json_line;
 
 #[derive(Serialize)]
@@ -28,11 +27,11 @@ struct Line<'a> {
 
 /// `hides_calls` is set if its log shows no tool calls.
 pub(super) fn to_line(one: &DeploymentHealth, hides_calls: bool) -> String {
-    let mut why = Vec::from_iter(one.health.reasons().into_iter().map(mask_log_text));
+    let mut why = Vec::from_iter(one.health.reasons().into_iter().map(str::to_owned));
     if one.only_runs() {
         why.push(ONLY_RUNS.to_owned());
     }
-    why.extend(probe_error(one).map(|text| mask_log_text(&text)));
+    why.extend(probe_error(one));
 
     to_json_line(&Line {
         server: one.deployment.with_host(one.deployment.scoped_name()),
@@ -40,7 +39,7 @@ pub(super) fn to_line(one: &DeploymentHealth, hides_calls: bool) -> String {
         health: if one.only_runs() { "running" } else { one.health.level().as_str() },
         since: one.health.0.first().and_then(|worst| worst.since).map(Timestamp),
         why,
-        causes: one.health.causes().iter().map(|cause| mask_log_text(cause)).collect(),
+        causes: one.health.causes(),
         recent_calls: recent_calls(one).or(hides_calls.then(|| "not visible in its log".to_owned())),
     }) + "\n"
 }

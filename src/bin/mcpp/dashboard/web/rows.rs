@@ -180,8 +180,8 @@ fn reasons(fleet: &Fleet, entry: &FleetEntry) -> Vec<(Reason, SilenceTarget)> {
         let reason = Reason {
             state,
             tone: tone(EntryState::Found(severity)),
-            text: mask_text(text),
-            cause: (!cause.is_empty()).then(|| mask_text(cause)),
+            text: text.to_owned(),
+            cause: (!cause.is_empty()).then(|| cause.to_owned()),
             alert: alert.map(|one| if one.is_silenced { AlertState::Silenced } else { AlertState::Firing }),
             silenced_until: active.map(|silence| Timestamp(silence.ends_at)),
             silence_target: active.map_or(&target, |silence| &silence.target).to_string(),

@@ -53,6 +53,7 @@ impl OAuth2 {
             }
         }
         client.use_endpoint(&endpoint);
+        client.mask_path(&settings.token_url, given, &["token_url"]);
         client.mask_secret(secret);
         Some(OAuth2 {
             client,

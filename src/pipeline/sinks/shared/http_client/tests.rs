@@ -140,7 +140,7 @@ fn echoed_secrets_are_masked() {
     }
     assert!(!diags.has_errors(), "{:?}", diags.findings);
     let url = setting(&["url"]);
-    client.mask_path(&url, &given);
+    client.mask_path(&url, &given, &["url"]);
     assert_eq!(client.display_url(&Url::parse(&url).unwrap()), "http://h/***/in");
     for (output, shown) in [
         ("who is va+l/ops?", "who is ***/ops?"),

@@ -137,8 +137,14 @@ impl Bucket {
             own.service.get_or_insert_with(|| "s3".to_owned());
         }
         connection.auth = Some(AuthChoice::Settings(auth.into()));
-        let client = HttpClient::from_settings(&connection, given, diags)?;
-        Some(Bucket { display_url: client.display_url(&address.url), client, url: address.url })
+        let mut client = HttpClient::from_settings(&connection, given, diags)?;
+        client.mask_path(&endpoint, given, &["endpoint"]);
+        // A bucket's name may look like a token.
+        let display_url = match Url::parse(&endpoint) {
+            Ok(endpoint) if path_style => format!("{}/{bucket}", client.display_url(&endpoint)),
+            _ => client.display_url(&address.url),
+        };
+        Some(Bucket { display_url, client, url: address.url })
     }
 
     /// Starts a request for an object. No URL can name a key with the folder `.` or `..`.
