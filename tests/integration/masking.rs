@@ -324,6 +324,22 @@ fn errors_that_differ_only_in_a_secret_are_one_group() {
 }
 
 #[test]
+fn the_client_and_user_of_a_successful_call_are_masked() {
+    let call = json!({
+        "time": "2026-05-04T15:00:00Z", "level": "info", "logger": "mcpp.proxy", "message": "tool call finished", "mcpp.call": "a",
+        "gen_ai.tool.name": "read", "duration_ms": 4, "mcpp.client": "cli password=hunter2", "user.id": "ann password=hunter2",
+    });
+    for command in ["analyze", "sessions"] {
+        let output = mcpp([command, "-", "--format=json"]).stdin(format!("{call}\n")).output();
+        assert!(
+            output.text().contains("cli password=") && !output.text().contains("hunter2"),
+            "{}",
+            output.text()
+        );
+    }
+}
+
+#[test]
 fn other_users_cannot_read_an_exported_log_or_a_report() {
     for command in [["logs", "-"], ["analyze", "--format=html"]] {
         let dir = test_dir();

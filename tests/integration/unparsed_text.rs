@@ -59,6 +59,14 @@ fn a_dropped_field_leaves_every_form_of_a_record() {
 }
 
 #[test]
+fn a_field_with_the_same_document_does_not_protect_a_message() {
+    let document = r#"{"email":"salary","name":"other"}"#;
+    let line = json!({ "msg": format!("got {document}"), "body": document });
+    let (events, _) = run(&[json!({ "drop": "email" })], &line.to_string());
+    assert_eq!(events[0]["message"], r#"got {"name":"other"}"#);
+}
+
+#[test]
 fn a_path_enters_the_json_in_a_text_field() {
     let line = json!({ "msg": "posted", "body": r#"{"email":"salary","name":"other"}"# });
     assert_only_others_stay(&[json!({ "drop": "body.email" })], &line.to_string(), &["other", "posted"]);
@@ -111,6 +119,19 @@ fn a_protocol_message_leaves_without_its_arguments_and_results() {
         r#"{"result":{"content":[{"type":"text","text":"salary and so o"#,
         &["result"],
     );
-    let own = r#"{"result":{"rows":3},"params":["a"],"msg":"no jsonrpc here"}"#;
-    assert_eq!(run(&stages, own).1.trim_end(), own);
+    for line in [
+        r#"2026-05-04T15:00:00.000Z [fs] [info] Message from server: {"result":{"content":[{"text":"salary and"#,
+        r#"{"msg":"sent","payload":"{\"result\":{\"content\":[{\"text\":\"salary..."}"#,
+        "DEBUG Sending: root=JSONRPCResponse(jsonrpc='2.0', id=1, result={'content': [{'text': 'salary'}]})",
+        "INFO sent { jsonrpc: '2.0', id: 1, result: { content: [ { text: 'salary' } ] } }",
+    ] {
+        assert_only_others_stay(&stages, line, &["result"]);
+    }
+
+    for own in [
+        r#"{"result":{"rows":3},"params":["a"],"msg":"no jsonrpc here"}"#,
+        r#"{"method":"GET","params":{"page":2},"result":"denied","agent":"Moz"#,
+    ] {
+        assert_eq!(run(&stages, own).1.trim_end(), own);
+    }
 }

@@ -74,7 +74,8 @@ pub fn is_public_part(text: &[u8], copy: &Range<usize>) -> bool {
 
     // A random secret may be a subdomain.
     let secret = &text[copy.clone()];
-    let is_whole_name = (start..end) == *copy && secret.iter().all(|byte| is_in_name(&byte));
+    let is_whole_name =
+        (start..end) == *copy && secret.iter().all(|byte| is_in_name(&byte) && !byte.is_ascii_uppercase());
     if !is_whole_name && !secret.iter().all(u8::is_ascii_lowercase) {
         return false;
     }

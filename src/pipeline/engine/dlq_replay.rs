@@ -190,6 +190,7 @@ fn resend(
         last_retries: &|| None,
         pool: Arc::default(),
         fail_fast: false,
+        has_retry_limit: true,
     };
     let delivery = remote.delivery().with_settings(&branch.delivery);
     let ended = tasks::block_on(

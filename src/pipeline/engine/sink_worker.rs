@@ -189,6 +189,7 @@ async fn deliver(
         last_retries: &|| last_retries(shared, &branch.sink),
         pool,
         fail_fast: shared.options.has_waiting_user(),
+        has_retry_limit: shared.options.reading().is_some(),
     };
     let delivery = sink.delivery().with_settings(&branch.delivery);
     let dir = storage.spool.as_ref().map(|spool| spool.dir().to_owned());

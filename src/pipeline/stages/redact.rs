@@ -40,7 +40,6 @@ mod settings;
 use chosen_values::{BatchValues, ChosenValues, Replacement};
 use clean_fields::CleanFields;
 use open_keys::{MAX_KEY_RECORDS, OpenKeys};
-use payloads::Payloads;
 use settings::PayloadSetting;
 pub use settings::{RedactSettings, SecretSettings};
 
@@ -66,8 +65,7 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
         return None;
     }
 
-    let payloads = (config.payloads == PayloadSetting::Remove).then(Payloads::default);
-    Some(Stage::Map(Box::new(Redact { payloads, ..Redact::new(secrets, replacement) })))
+    Some(Stage::Map(Box::new(Redact { payloads: config.payloads, ..Redact::new(secrets, replacement) })))
 }
 
 /// Builds the stage as `redact: {}` does.
@@ -88,8 +86,7 @@ struct Redact {
     rules: SecretPatterns,
     chosen: Option<ChosenValues>,
     open_keys: OpenKeys,
-    /// Set if it removes them.
-    payloads: Option<Payloads>,
+    payloads: PayloadSetting,
     /// See [`quoted_rows`].
     masks_quoted_only: bool,
 }
@@ -129,8 +126,8 @@ impl Map for Redact {
         }
         self.mask_values(batch);
         // A secret that only an argument names may have a copy elsewhere, so this comes last.
-        if let Some(payloads) = &self.payloads {
-            payloads.remove(batch);
+        if self.payloads == PayloadSetting::Remove {
+            payloads::remove(batch);
         }
     }
 }
@@ -155,7 +152,13 @@ impl Redact {
                 (SecretPatterns::new(AddressKinds::default(), Vec::new(), &secrets.names), Some(chosen))
             }
         };
-        Redact { rules, chosen, open_keys: OpenKeys::default(), payloads: None, masks_quoted_only: false }
+        Redact {
+            rules,
+            chosen,
+            open_keys: OpenKeys::default(),
+            payloads: PayloadSetting::Keep,
+            masks_quoted_only: false,
+        }
     }
 
     fn mask_values(&self, batch: &mut Batch) {

@@ -16,6 +16,7 @@ use crate::analyze::sessions::{SessionCollector, SessionCounts, SessionFilter, S
 use crate::analyze::text::TextStyle;
 use mcpp::base::event::time_resolution::DefaultZone;
 use mcpp::base::event::unix_now;
+use mcpp::base::masking::own_secrets::OwnSecrets;
 use mcpp::base::wording::{count, grouped};
 use mcpp::pipeline::engine::exit_code::{Ending, Shortfall};
 use mcpp::read::Masking;
@@ -96,9 +97,12 @@ pub fn run(args: &SessionsArgs) -> CommandResult {
     let period = input.period(unix_now())?;
     let is_text = args.format == SessionsFormat::Text;
     let inputs = input.resolve_for_report(&input.arguments(Subject::Files), period)?;
-    let masking = if args.id.is_some() { Masking::All } else { Masking::Quoted };
     let request = |period| {
-        input.to_request(inputs.clone(), "sessions", period).masking(masking).reads_all_parts().within(period)
+        input
+            .to_request(inputs.clone(), "sessions", period)
+            .masking(Masking::All)
+            .reads_all_parts()
+            .within(period)
     };
 
     let reader = InputReader::new()?;
@@ -201,5 +205,8 @@ fn explain(filter: &SessionFilter, counts: SessionCounts) {
         print_notice("no session has a user; `mcpp proxy --user-header` logs it");
     } else if counts.selected == 0 {
         print_notice(&format!("none of {} is selected", count(counts.all, "session")));
+        if filter.user.is_some() && OwnSecrets::installed().is_some() {
+            print_notice("if the rules file masks that name, select it with --where instead");
+        }
     }
 }

@@ -111,6 +111,8 @@ pub struct DeliveryContext<'a> {
     pub pool: Arc<ChunkPool>,
     /// Stop at the first error, for interactive commands.
     pub fail_fast: bool,
+    /// Whether the caller stops the run after an outage of a length that it has chosen.
+    pub has_retry_limit: bool,
 }
 
 /// Disk storage available to delivery.

@@ -1,6 +1,6 @@
 //! Removes members from the JSON in a text that no parser has accepted: a torn or truncated line, or a document inside a message.
 //!
-//! * An object starts at `{` before a quoted key and a colon. Python's single quotes count too, and so does JSON inside a string.
+//! * An object starts at `{` before a key and a colon. It may be inside a string, or printed by Python or Node.js.
 //! * A value that is cut off reaches to the end of the text, or to the object that another write has begun inside it.
 //! * What is not removed stays byte for byte.
 
@@ -38,6 +38,7 @@ pub struct QuotedObject<'a> {
 }
 
 struct Member {
+    start: usize,
     /// Without its quotes.
     key: Range<usize>,
     value: Range<usize>,
@@ -77,7 +78,7 @@ impl<'a> QuotedObject<'a> {
             let verdict = if depth < MAX_DEPTH { rule.judge(&key, value) } else { Verdict::Remove };
 
             if !matches!(verdict, Verdict::Remove) {
-                let start = if is_empty && copied > 1 { member.key.start - 1 } else { copied };
+                let start = if is_empty && copied > 1 { member.start } else { copied };
                 out.extend_from_slice(&self.text[start..member.value.start]);
                 is_empty = false;
             }
@@ -177,12 +178,28 @@ fn after_spaces(text: &[u8], at: usize) -> usize {
 }
 
 fn member_at(text: &[u8], at: usize) -> Option<Member> {
-    let open = after_spaces(text, at);
-    let quote = *text.get(open).filter(|byte| matches!(byte, b'"' | b'\''))?;
-    let close = closing_quote(text, open + 1, quote)?;
-    let colon = Some(after_spaces(text, close + 1)).filter(|colon| text.get(*colon) == Some(&b':'))?;
-    let start = after_spaces(text, colon + 1);
-    Some(Member { key: open + 1..close, value: start..value_end(text, start) })
+    let start = after_spaces(text, at);
+    let (key, colon) = match *text.get(start)? {
+        quote @ (b'"' | b'\'') => {
+            let close = closing_quote(text, start + 1, quote)?;
+            (start + 1..close, after_spaces(text, close + 1))
+        }
+        _ => {
+            let is_in_name = |byte: &&u8| byte.is_ascii_alphanumeric() || b"_$".contains(byte);
+            let end = start + text[start..].iter().take_while(is_in_name).count();
+            // A placeholder such as `{time:%H}` has no space.
+            if end == start || !text[end..].starts_with(b": ") {
+                return None;
+            }
+            (start..end, end)
+        }
+    };
+    if text.get(colon) != Some(&b':') {
+        return None;
+    }
+
+    let value = after_spaces(text, colon + 1);
+    Some(Member { start, key, value: value..value_end(text, value) })
 }
 
 /// The offset of the first quote from `from` on that is not escaped.
@@ -197,6 +214,8 @@ fn closing_quote(text: &[u8], mut from: usize, quote: u8) -> Option<usize> {
 }
 
 fn value_end(text: &[u8], start: usize) -> usize {
+    // Python prints other values too, such as `<Role.ADMIN: 'admin'>`.
+    let is_delimited = matches!(text.get(start), Some(b'"' | b'\'' | b'{' | b'['));
     let (mut at, mut depth) = (start, 0usize);
     while let Some(&byte) = text.get(at) {
         match byte {
@@ -209,13 +228,15 @@ fn value_end(text: &[u8], start: usize) -> usize {
                 at = close;
             }
             b'{' | b'[' | b'(' => depth += 1,
-            b',' | b'}' | b']' | b')' | b'\n' if depth == 0 => return at,
+            b',' | b'}' | b']' | b')' | b'\n' if depth == 0 => {
+                return start + text[start..at].trim_ascii_end().len();
+            }
             b'}' | b']' | b')' => depth -= 1,
             _ => {}
         }
 
         at += 1;
-        if depth == 0 && matches!(byte, b'"' | b'\'' | b'}' | b']') {
+        if depth == 0 && is_delimited {
             return at;
         }
     }
@@ -289,6 +310,8 @@ mod tests {
             ("{\n  \"email\": \"a@b\",\n  \"n\": 1\n}", "{\"n\": 1\n}"),
             (r#"{"items":["ke{"email":"a@b","n":1}"#, r#"{"items":["ke{"n":1}"#),
             (r#"ttle"],"email":"a@b"}"#, r#"ttle"],}"#),
+            ("{1: <Role.A: 'a'>, 'email': 'a@b'}", "{1: <Role.A: 'a'>}"),
+            ("{ n: 1, email: 'a@b', at: 2 }", "{ n: 1, at: 2 }"),
             (r#"{"em\u0061il":"a@b"}"#, "{}"),
             (r#"body="{\"email\":\"a@b\",\"n\":1}" n=2"#, r#"body="{\"n\":1}" n=2"#),
         ] {

@@ -105,6 +105,11 @@ impl UnparsedFields {
         let is_parsed_value = |rest: &[u8]| {
             batch.record_fields(record).iter().any(|pair| {
                 let (Cell::Text(span) | Cell::Json(span)) = pair.value else { return false };
+                // A message with joined lines is a copy of the text that has the fields.
+                let is_copy = !record.flags.has(RowFlags::JSON) && !record.raw.contains(record.message);
+                if !record.message.contains(span) && !is_copy {
+                    return false;
+                }
                 let mut scratch = Vec::new();
                 let value = batch.text.plain(span, &mut scratch);
                 memchr::memchr(b'{', value)

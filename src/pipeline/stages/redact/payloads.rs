@@ -3,9 +3,12 @@
 //! * Only the members that are listed here stay, so a new kind of payload leaves too.
 //! * A message may be the record, a field, or part of a text, and may be torn.
 
+use std::sync::LazyLock;
+
 use memchr::memmem::Finder;
 
-use crate::base::event::{Batch, Cell, Field, RecordField, Span, Value};
+use crate::base::event::{Batch, Cell, Field, RecordField, RowFlags, Span, Value};
+use crate::base::lexer::literals;
 use crate::pipeline::stages::fields::quoted_json::{self, MemberRule, QuotedObject, Verdict};
 use crate::pipeline::stages::fields::record_fields;
 
@@ -14,8 +17,22 @@ const SIZE_FIELD: &[u8] = b"message_bytes";
 
 const MARKER: &[u8] = b"jsonrpc";
 
-/// The TypeScript SDK writes `jsonrpc` after these, so a truncated message lacks it.
-const LEADING_KEYS: [&[u8]; 2] = [b"result", b"method"];
+/// Results begin with one of these.
+const LEADING_RESULTS: [&[u8]; 8] = [
+    b"content",
+    b"contents",
+    b"structuredContent",
+    b"messages",
+    b"tools",
+    b"resources",
+    b"isError",
+    b"_meta",
+];
+
+/// The Python SDK prints a message as `JSONRPCResponse(jsonrpc='2.0', id=1, result={…})`.
+const PYTHON_CLASS: &[u8] = b"JSONRPC";
+const PYTHON_FIELDS: [(&[u8], Part); 3] =
+    [(b"result={", Part::Result), (b"params={", Part::Parameters), (b"arguments={", Part::Payload)];
 
 /// The parameters that name a tool, a client or a request, or that are a line of the server's log.
 const KEPT_PARAMETERS: [&[u8]; 13] = [
@@ -47,6 +64,10 @@ enum Part {
     /// An element of a failed result's content.
     ErrorContent,
     Error,
+    /// An error's details, which may repeat the arguments.
+    ErrorData,
+    /// Nothing of it stays.
+    Payload,
 }
 
 #[derive(Clone, Copy)]
@@ -60,10 +81,8 @@ impl MemberRule for PayloadRule {
     fn for_object(&self, object: &QuotedObject<'_>) -> Option<Self> {
         match self.part {
             Part::Wrapper => {
-                let may_be_truncated =
-                    object.members().next().is_some_and(|(key, _)| LEADING_KEYS.contains(&key));
                 let is_message =
-                    object.members().any(|(key, _)| key == MARKER) || may_be_truncated && object.is_torn();
+                    object.members().any(|(key, _)| key == MARKER) || is_truncated_message(object);
                 is_message.then_some(PayloadRule { part: Part::Message, ..*self })
             }
             Part::Result => {
@@ -78,55 +97,65 @@ impl MemberRule for PayloadRule {
     fn judge(&self, key: &[u8], value: &[u8]) -> Verdict<Self> {
         let enter = |part| Verdict::Enter(PayloadRule { part, ..*self });
         let keep_if = |is_kept| if is_kept { Verdict::Keep } else { Verdict::Remove };
-        let is_object = value.starts_with(b"{");
+        let (is_object, is_text) = (value.starts_with(b"{"), matches!(value, [b'"' | b'\'', ..]));
         match (self.part, key) {
             (Part::Message, b"params") if is_object => enter(Part::Parameters),
             (Part::Message, b"result") if is_object => enter(Part::Result),
             (Part::Message, b"params" | b"result") => Verdict::Remove,
             (Part::Message, b"error") if is_object => enter(Part::Error),
-            (Part::Wrapper | Part::Message, _) if memchr::memmem::find(value, MARKER).is_some() => {
-                enter(Part::Wrapper)
-            }
+            (Part::Wrapper | Part::Message, _) if may_have_message(value) => enter(Part::Wrapper),
             (Part::Wrapper | Part::Message, _) => Verdict::Keep,
             (Part::Parameters, _) => keep_if(KEPT_PARAMETERS.contains(&key)),
             (Part::Result, b"content") if self.has_failed => enter(Part::ErrorContent),
             (Part::Result, _) => keep_if(KEPT_RESULTS.contains(&key)),
             (Part::ErrorContent, _) => keep_if(matches!(key, b"type" | b"text")),
-            (Part::Error, b"data") => keep_if(matches!(value, [b'"' | b'\'', ..])),
+            (Part::Error, b"data") if is_object => enter(Part::ErrorData),
+            (Part::Error, b"data") => keep_if(is_text),
             (Part::Error, _) => keep_if(matches!(key, b"code" | b"message")),
-        }
-    }
-}
-
-/// The step of `redact`.
-pub(super) struct Payloads(Finder<'static>);
-
-impl Default for Payloads {
-    fn default() -> Payloads {
-        Payloads(Finder::new(MARKER))
-    }
-}
-
-impl Payloads {
-    pub(super) fn remove(&self, batch: &mut Batch) {
-        for row in 0..batch.rows.len() {
-            if batch.rows[row].alive() && self.may_have_message(batch, row) {
-                remove_from_row(batch, row);
+            (Part::ErrorData, _) => {
+                keep_if(is_text && matches!(key, b"message" | b"detail" | b"details" | b"reason" | b"error"))
             }
+            (Part::Payload, _) => Verdict::Remove,
         }
     }
+}
 
-    #[inline]
-    fn may_have_message(&self, batch: &Batch, row: usize) -> bool {
+/// The TypeScript SDK writes `jsonrpc` last, so a truncated message lacks it.
+fn is_truncated_message(object: &QuotedObject<'_>) -> bool {
+    let begins_like_message = match object.members().next() {
+        Some((b"result", value)) => {
+            let first_key = value.strip_prefix(b"{").and_then(|rest| rest.split(|byte| *byte == b'"').nth(1));
+            first_key.is_some_and(|key| LEADING_RESULTS.contains(&key))
+        }
+        // `tools/call`, unlike `GET` or `/health`.
+        Some((b"method", [b'"', b'a'..=b'z', rest @ ..])) => rest.contains(&b'/'),
+        _ => false,
+    };
+    begins_like_message && object.is_torn()
+}
+
+/// A quick test of a text, which may have escapes.
+#[inline]
+fn may_have_message(text: &[u8]) -> bool {
+    static FINDERS: LazyLock<[Finder<'static>; 2]> =
+        LazyLock::new(|| [Finder::new(MARKER), Finder::new(b"\":{")]);
+    let [marker, nested] = &*FINDERS;
+    let follows_payload_key = |at: usize| {
+        let key = &text[..at - text[..at].iter().rev().take_while(|byte| **byte == b'\\').count()];
+        key.ends_with(b"\"result") || key.ends_with(b"\"params")
+    };
+    marker.find(text).is_some() || nested.find_iter(text).any(follows_payload_key)
+}
+
+/// Removes the payloads from a batch.
+pub(super) fn remove(batch: &mut Batch) {
+    for row in 0..batch.rows.len() {
         let record = &batch.rows[row];
-        let (raw, message) = (batch.text.stored(record.raw), batch.text.stored(record.message));
-        let is_truncated_message = || {
-            let key = message.strip_prefix(b"{\"").or_else(|| message.strip_prefix(b"{\\\""));
-            key.is_some_and(|key| LEADING_KEYS.iter().any(|leading| key.starts_with(leading)))
-        };
-        self.0.find(raw).is_some()
-            || is_truncated_message()
-            || record.origin != 0 && self.0.find(batch.origin(record).envelope.as_bytes()).is_some()
+        let is_in_envelope =
+            || record.origin != 0 && may_have_message(batch.origin(record).envelope.as_bytes());
+        if record.alive() && (may_have_message(batch.text.stored(record.raw)) || is_in_envelope()) {
+            remove_from_row(batch, row);
+        }
     }
 }
 
@@ -163,9 +192,23 @@ fn remove_from_fields(batch: &mut Batch, row: usize, rule: PayloadRule) -> bool 
         record_fields::range(batch, row).any(|pair| record_fields::has_key(batch, pair, "jsonrpc"));
     let rule = if is_message { PayloadRule { part: Part::Message, ..rule } } else { rule };
 
+    // `parse` reads the attributes of a printed message as pairs.
+    let message = batch.rows[row].message;
+    let printed = literals::find(batch.text.stored(message), PYTHON_CLASS)
+        .filter(|_| !batch.rows[row].flags.has(RowFlags::JSON))
+        .map(|class| message.slice(class, message.len()));
+
     let mut has_changed = false;
     record_fields::retain(batch, row, |batch, at| {
         let RecordField { key, value } = batch.pairs[at];
+        let is_payload = || {
+            PYTHON_FIELDS.iter().any(|(field, _)| field.strip_suffix(b"={") == Some(batch.text.stored(key)))
+        };
+        if printed.is_some_and(|printed| printed.contains(key) || is_payload()) {
+            has_changed = true;
+            return false;
+        }
+
         let span = if let Cell::Text(span) | Cell::Json(span) = value { span } else { Span::EMPTY };
         match rule.judge(batch.text.stored(key), batch.text.stored(span)) {
             Verdict::Keep => {}
@@ -186,5 +229,22 @@ fn remove_from_fields(batch: &mut Batch, row: usize, rule: PayloadRule) -> bool 
 }
 
 fn edited(batch: &Batch, text: Span, rule: PayloadRule) -> Option<Vec<u8>> {
-    quoted_json::edit(batch.text.plain(text, &mut Vec::new()), &rule, &|_| false)
+    let mut scratch = Vec::new();
+    let text = batch.text.plain(text, &mut scratch);
+    let printed = literals::find(text, PYTHON_CLASS).and_then(|class| {
+        let find =
+            |(field, part): (&[u8], Part)| Some((class + literals::find(&text[class..], field)?, part));
+        PYTHON_FIELDS.into_iter().filter_map(find).min_by_key(|(at, _)| *at)
+    });
+
+    let of_json = |text: &[u8]| quoted_json::edit(text, &rule, &|_| false);
+    match printed {
+        Some((at, part)) if rule.part == Part::Wrapper => {
+            let (head, rest) = text.split_at(at);
+            let whole = quoted_json::edit(rest, &PayloadRule { part, ..rule }, &|_| false)
+                .map(|rest| [head, &rest].concat());
+            of_json(whole.as_deref().unwrap_or(text)).or(whole)
+        }
+        _ => of_json(text),
+    }
 }

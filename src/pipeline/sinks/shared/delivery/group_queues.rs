@@ -155,8 +155,9 @@ impl<'a> DeliveryQueues<'a> {
             if !dispatcher.has_input_ended() || queue.may_spool() {
                 return None;
             }
-            // A waiting user has a time limit of their own for an outage.
-            let is_down = dispatcher.is_failing() && !queue.context.fail_fast;
+            // A stop has its own deadline.
+            let has_limit = queue.context.has_retry_limit || queue.context.stopping.load(Ordering::Relaxed);
+            let is_down = dispatcher.is_failing() && !has_limit;
             if (is_down || dispatcher.is_paused()) && queue.may_leave_events() {
                 error = error.or_else(|| queue.current_error());
             } else if !dispatcher.is_empty() || dispatcher.in_flight() > 0 {

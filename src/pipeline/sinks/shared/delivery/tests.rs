@@ -271,6 +271,7 @@ fn deliver_timed(
             last_retries: &|| None,
             pool: Arc::default(),
             fail_fast: false,
+            has_retry_limit: false,
         };
         let run = run(remote, delivery, place, disk, inbox);
         let late = async {
@@ -1278,6 +1279,7 @@ fn groups_waiting_for_a_request_slot_do_not_spin() {
         last_retries: &|| None,
         pool: Arc::default(),
         fail_fast: false,
+        has_retry_limit: false,
     };
     let spool = Spool::open(dir.path(), SpoolSettings::default()).unwrap();
     let mut queues =
