@@ -209,7 +209,9 @@ class UnlabelledProject(Case):
 
     def check_text_views(self) -> None:
         with contextlib.chdir(self.write(f"{self.project}/below/file", "").parent):
-            self.assertIn(" billing ERROR BILLING_KEY", self.mcpp("logs", "--filter", "ERROR|WARN"))
+            done = self.said("logs", "--filter", "ERROR|WARN")
+        self.assertIn(" billing ERROR BILLING_KEY", done.stdout)
+        self.assertIn(f"there is no log of {self.project}-quiet-1", done.stderr)
         with contextlib.chdir(self.dir):
             self.assertEqual(re.findall(rf"│ (\w+) +│ {self.project}", self.mcpp("list")), ["shop"])
 
@@ -230,7 +232,8 @@ class UnlabelledProject(Case):
         self.assertEqual(get(f"lines?q=service:{self.name}")["lines"], [])
         self.assertEqual(get("lines?q=project:other")["lines"], [])
         self.assertIn("has the field `tenant`", str(get("lines?q=tenant:acme")["coverage"]))
-        self.assertIn('"partial": false', json.dumps(get("report")))
+        # `quiet` keeps no log.
+        self.assertIn('"partial": true', json.dumps(get("report")))
 
         late = f"{self.name}-late"
         with contextlib.ExitStack() as stack:
@@ -240,9 +243,10 @@ class UnlabelledProject(Case):
         dashboard.kill()
 
     def check_scripts(self) -> None:
-        for command in ["list --format json", "logs --all --format json"]:
+        # `quiet` keeps no log.
+        for command, code in [("list --format json", 0), ("logs --all --format json", 1)]:
             done = self.said(*shlex.split(command))
-            self.assertEqual(done.returncode, 0, command)
+            self.assertEqual(done.returncode, code, command)
             self.assertIn(self.project, done.stdout, command)
             self.assertIn(f"showing Compose project {self.project}", done.stderr)
         done = self.said("stop", "--all", "--force")
