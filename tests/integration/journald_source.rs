@@ -146,7 +146,8 @@ fn filebeats_input_selects_and_names_as_in_filebeat() {
             "filebeat.yml",
             format!("filebeat.inputs: [{input}]\noutput.console: {{}}"),
         );
-        mcpp(["run", "filebeat.yml", "--once", "--data-dir=data"])
+        // In one data directory, the second input would continue at the cursor of the first.
+        mcpp(["run", "filebeat.yml", "--once", "--data-dir", unit])
             .current_dir(run.dir.path())
             .output()
             .assert_code(0)
