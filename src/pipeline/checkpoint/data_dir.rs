@@ -182,6 +182,12 @@ impl DataDir {
         Ok((store, saved))
     }
 
+    /// When the state was first written or copied to this place, if the file system says. The lock file is never replaced.
+    pub fn created_at(&self) -> Option<crate::base::event::Nanos> {
+        let created = self.lock.metadata().and_then(|metadata| metadata.created()).ok()?;
+        created.duration_since(std::time::UNIX_EPOCH).ok()?.as_nanos().try_into().ok()
+    }
+
     /// Unlocks the directory for the next run, even if threads of this run still hold a reference.
     pub fn release(&self) {
         if let Err(error) = self.lock.unlock() {

@@ -259,6 +259,11 @@ impl Checkpointer {
         self.lock().checkpoint.retired_until.get(source).copied()
     }
 
+    /// See [`DataDir::created_at`].
+    pub(super) fn state_created_at(&self) -> Option<Nanos> {
+        self.lock().store.created_at()
+    }
+
     /// Records the current state of every sink.
     fn poll_sinks(&self, branches: &[Branch]) {
         let number = self.sink_polls() + 1;

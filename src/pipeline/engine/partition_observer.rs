@@ -61,6 +61,9 @@ impl PartitionObserver for StartupBarrier {
     fn retired_until(&self, source: &str) -> Option<Nanos> {
         self.shared.checkpointer.as_ref()?.retired_until(source)
     }
+    fn state_created_at(&self) -> Option<Nanos> {
+        self.shared.checkpointer.as_ref()?.state_created_at()
+    }
     fn take_start_times(&self, prefix: &str) -> HashMap<String, Nanos> {
         let checkpointer = self.shared.checkpointer.as_ref().filter(|_| self.shared.saves_positions);
         checkpointer.map(|checkpointer| checkpointer.take_start_times(prefix)).unwrap_or_default()

@@ -168,6 +168,10 @@ pub trait PartitionObserver: Send + Sync {
     fn retired_until(&self, _source: &str) -> Option<Nanos> {
         None
     }
+    /// See [`SourceSender::state_created_at`].
+    fn state_created_at(&self) -> Option<Nanos> {
+        None
+    }
     /// Removes and returns the start times of the partitions whose keys have this prefix, by the rest of the key.
     fn take_start_times(&self, _prefix: &str) -> HashMap<String, Nanos> {
         HashMap::new()
@@ -511,6 +515,11 @@ impl SourceSender {
     /// The latest `read_until` of the partitions that were retired and delivered, also in earlier runs.
     pub fn retired_until(&self) -> Option<Nanos> {
         self.shared.observer.retired_until(self.source_name())
+    }
+
+    /// When the pipeline's state was first written, or copied, to where it is now.
+    pub fn state_created_at(&self) -> Option<Nanos> {
+        self.shared.observer.state_created_at()
     }
 
     /// The origins of the container logs that the pipeline reads, through any source.

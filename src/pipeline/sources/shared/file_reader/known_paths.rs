@@ -11,6 +11,7 @@ use super::file_position::{FileId, FilePosition};
 use super::rotated_files;
 use super::text_file::TextFile;
 use super::unwritten_zeros;
+use crate::base::event::Nanos;
 use crate::base::lexer::encoding::TextEncoding;
 
 /// A source's paths by device and inode, as of the last refresh.
@@ -21,11 +22,19 @@ pub(super) struct KnownPaths {
     paths: RefCell<HashMap<(u64, u64), PathBuf>>,
     /// The paths of compressed files.
     compressed: RefCell<Vec<PathBuf>>,
+    /// When the saved state came to be where it is; 0 if unknown.
+    state_created_at: Nanos,
 }
 
 impl KnownPaths {
-    pub(super) fn new(encoding: TextEncoding) -> KnownPaths {
-        KnownPaths { encoding, ..KnownPaths::default() }
+    pub(super) fn new(encoding: TextEncoding, state_created_at: Option<Nanos>) -> KnownPaths {
+        KnownPaths { encoding, state_created_at: state_created_at.unwrap_or(0), ..KnownPaths::default() }
+    }
+
+    /// Whether a position is older than the state that has it. That state was then restored or moved, and the logs with it, so a
+    /// new inode says nothing about a file.
+    pub(super) fn is_restored(&self, position: &FilePosition) -> bool {
+        position.at < self.state_created_at
     }
 
     /// Opens a file of the source.

@@ -216,7 +216,10 @@ pub(super) fn locate(position: &FilePosition, path: &Path, known_paths: &KnownPa
     // A job may write the same few lines to a new file in each run.
     let is_new_log = |(found, id): &FoundFile| {
         let is_new_file = id.inode != position.inode || id.created as Nanos > position.at;
-        found == path && is_new_file && is_ambiguous(position, path, known_paths)
+        found == path
+            && is_new_file
+            && !known_paths.is_restored(position)
+            && is_ambiguous(position, path, known_paths)
     };
     if let Some((_, at)) = best.filter(|(_, at)| !is_new_log(&files[*at])) {
         return ResumedFiles { files: from_position(position, &files[at..]), exact: true, lost_bytes: None };

@@ -121,7 +121,8 @@ pub(super) struct TailContext<'a> {
 impl<'a> TailContext<'a> {
     /// Sets the source's options.
     pub(super) fn with_options(self, options: ReadOptions) -> Self {
-        TailContext { options, known_paths: KnownPaths::new(options.encoding), ..self }
+        let known_paths = KnownPaths::new(options.encoding, self.sender.state_created_at());
+        TailContext { options, known_paths, ..self }
     }
 
     /// Creates the context of a source whose lines are cut at `max_len` bytes.
