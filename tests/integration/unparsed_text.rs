@@ -119,6 +119,9 @@ fn a_protocol_message_leaves_without_its_arguments_and_results() {
         r#"{"result":{"content":[{"type":"text","text":"salary and so o"#,
         &["result"],
     );
+    let second_part = r#"and salary=7 level=x"},{"text":"salary"}]},"structuredContent":{"salary":1}},"jsonrpc":"2.0","id":77}"#;
+    assert_only_others_stay(&stages, second_part, &["77"]);
+    assert_only_others_stay(&stages, r#"sent {"meta":{"n":1},"jsonrpc":"2.0","id":77}"#, &["sent", "meta"]);
     for line in [
         r#"2026-05-04T15:00:00.000Z [fs] [info] Message from server: {"result":{"content":[{"text":"salary and"#,
         r#"{"msg":"sent","payload":"{\"result\":{\"content\":[{\"text\":\"salary..."}"#,

@@ -107,12 +107,12 @@
   example: '(Kennwort: |пароль=|密码：)[a-z]{8}[0-9]'
 
 - issuer: Samba, Windows shares, Vault, SNMP and FTP
-  literals: [smbclient, '/user:', unseal, snmp-, '"PASS ']
+  literals: [smbclient, 't use ', unseal, snmp-, '"PASS ']
   pattern: '(?:smbclient .*?-U ?[^\s%]+%|net use .*?/user:\S+ |operator unseal |snmp-server community |command.{0,40}"PASS )([^\s''"\\$/<-][^\s''"\\]*)'
   example: '(smbclient //a/b -U ann%|net use Z: a /user:ann |vault operator unseal |snmp-server community )[a-z]{8}'
 
 - issuer: Links that sign a user in
-  literals: [-password/, d-reset/, gic-link/, y-email/]
+  literals: [sword/, d-reset/, gic-link/, y-email/]
   pattern: '/(?:reset-password|password-reset|magic-link|verify-email)/([\w.-]{20,})'
   example: 'https://shop/reset-password/[a-f0-9]{32}'
 
@@ -127,6 +127,6 @@
   example: 'User ID=sa;Pwd=[a-z]{6} [a-z]{6};'
 
 - issuer: Redis, in its handshake and its settings
-  literals: ['o 3 auth', 'O 3 AUTH', masterauth, requirepass]
+  literals: ['o 3 auth', 'O 3 AUTH', masterauth, epass]
   pattern: '(?i:hello 3 auth \S+ |"set" "(?:masterauth|requirepass)" ")([^\s''"\\]+)'
   example: '(hello 3 auth default |"SET" "masterauth" ")[a-z]{8}'

@@ -468,13 +468,13 @@
 # Webhook addresses
 
 - issuer: Slack webhooks
-  literals: [ks.slack.com]
+  literals: [s.slack.com]
   pattern: '\bhooks\.slack\.com/(?:services|workflows)/[A-Za-z0-9/]{16,}'
   example: 'hooks\.slack\.com/services/T[A-Z0-9]{10}/B[A-Z0-9]{10}/[A-Za-z0-9]{24}'
   source: https://github.com/slackapi/python-slack-sdk/blob/1e2d144ba64a/docs-src/webhook/index.rst
 
 - issuer: Slack workflow triggers
-  literals: [ks.slack.com]
+  literals: [s.slack.com]
   pattern: '\bhooks\.slack\.com/triggers/([A-Za-z0-9/]{16,})'
   example: 'hooks\.slack\.com/triggers/T[A-Z0-9]{10}/[0-9]{13}/[a-f0-9]{32}'
   source: https://github.com/slackapi/node-slack-sdk/blob/0a47134be425/packages/webhook/src/WebhookTrigger.test.ts

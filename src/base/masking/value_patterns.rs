@@ -114,7 +114,9 @@ impl AddressKinds {
     /// Reports those in a text without escapes.
     pub fn find(&self, text: &[u8], f: &mut dyn FnMut(Range<usize>, Mask)) {
         if let Some(email) = self.email_rule(text) {
-            email.find_iter(&searchable(text)).for_each(|hit| f(hit.range(), Mask::Stars));
+            let text = searchable(text);
+            let addresses = email.find_iter(&text).filter(|hit| !is_prerelease(hit.as_bytes()));
+            addresses.for_each(|hit| f(hit.range(), Mask::Stars));
         }
         if self.ip {
             ip_addresses::find(text).for_each(|range| f(range, Mask::Stars));
@@ -125,4 +127,12 @@ impl AddressKinds {
     fn email_rule(&self, text: &[u8]) -> Option<&Regex> {
         self.email.as_ref().filter(|_| memchr::memchr(b'@', text).is_some())
     }
+}
+
+/// Whether a match is a package's version, such as `sdk@1.0.0-beta.rc`.
+fn is_prerelease(address: &[u8]) -> bool {
+    let domain = address.rsplit(|byte| *byte == b'@').next().unwrap_or_default();
+    let version = domain.split(|byte| *byte == b'-').next().unwrap_or_default();
+    let numbers = version.split(|byte| *byte == b'.');
+    numbers.clone().count() == 3 && numbers.flatten().all(u8::is_ascii_digit)
 }

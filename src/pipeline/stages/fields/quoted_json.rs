@@ -18,6 +18,11 @@ pub trait MemberRule: Sized {
         None
     }
 
+    /// Whether these last members of a torn object show that the text before them is part of a value to remove.
+    fn removes_text_before(&self, _members: &QuotedObject<'_>) -> bool {
+        false
+    }
+
     /// Judges a member by its key without escapes, and the text of its value.
     fn judge(&self, key: &[u8], value: &[u8]) -> Verdict<Self>;
 }
@@ -116,13 +121,16 @@ fn write_text(
 ) {
     // The second part of a torn line has members without an opening brace.
     let is_remainder = text.ends_with(b"}");
-    let mut copied = 0;
+    let (start, mut copied) = (out.len(), 0);
     while let Some(at) = memchr::memchr2(b'{', b',', &text[copied..]).map(|at| copied + at) {
         out.extend_from_slice(&text[copied..at]);
         let rest = &text[at..];
         let may_open = rest[0] == b'{' || is_remainder && rest[1..].trim_ascii_start().starts_with(b"\"");
 
         let length = if may_open && member_at(rest, 1).is_some() {
+            if rest[0] == b',' && rule.removes_text_before(&QuotedObject { text: rest }) {
+                out.truncate(start);
+            }
             if is_exempt(rest) {
                 let end = QuotedObject { text: rest }.places().last().map_or(1, |last| last.value.end);
                 out.extend_from_slice(&rest[..end]);

@@ -94,6 +94,11 @@ impl MemberRule for PayloadRule {
         }
     }
 
+    /// The TypeScript SDK writes `jsonrpc` and `id` after the payload.
+    fn removes_text_before(&self, members: &QuotedObject<'_>) -> bool {
+        self.part == Part::Wrapper && members.members().any(|(key, _)| key == MARKER)
+    }
+
     fn judge(&self, key: &[u8], value: &[u8]) -> Verdict<Self> {
         let enter = |part| Verdict::Enter(PayloadRule { part, ..*self });
         let keep_if = |is_kept| if is_kept { Verdict::Keep } else { Verdict::Remove };
@@ -149,11 +154,13 @@ fn may_have_message(text: &[u8]) -> bool {
 
 /// Removes the payloads from a batch.
 pub(super) fn remove(batch: &mut Batch) {
+    let is_in_envelope =
+        Vec::from_iter(batch.origins.iter().map(|origin| may_have_message(origin.envelope.as_bytes())));
     for row in 0..batch.rows.len() {
         let record = &batch.rows[row];
-        let is_in_envelope =
-            || record.origin != 0 && may_have_message(batch.origin(record).envelope.as_bytes());
-        if record.alive() && (may_have_message(batch.text.stored(record.raw)) || is_in_envelope()) {
+        if record.alive()
+            && (may_have_message(batch.text.stored(record.raw)) || is_in_envelope[usize::from(record.origin)])
+        {
             remove_from_row(batch, row);
         }
     }
@@ -169,6 +176,13 @@ fn remove_from_row(batch: &mut Batch, row: usize) {
 
     let mut has_changed = remove_from_fields(batch, row, rule);
     if let Some(raw) = edited(batch, record.raw, rule) {
+        // `parse` may have taken pairs from a payload.
+        if !record.flags.has(RowFlags::JSON) {
+            record_fields::retain(batch, row, |batch, at| {
+                let key = batch.pairs[at].key;
+                !record.raw.contains(key) || literals::find(&raw, batch.text.stored(key)).is_some()
+            });
+        }
         batch.rows[row].raw = batch.text.push(&raw);
         has_changed = true;
     }
