@@ -46,7 +46,10 @@ pub use id::EventId;
 pub use level::{Level, Levels};
 pub use observed::ObservedElsewhere;
 pub use output_stream::OutputStream;
-pub use partition::{Identity, Origin, PartitionId, SharedOrigin, Wrapping, is_container_id, template_of};
+pub use partition::{
+    Identity, Origin, PartitionId, ReceivedResource, ResourceField, SharedOrigin, Wrapping, is_container_id,
+    template_of,
+};
 pub use prefilter_hits::PrefilterHits;
 pub use schema::{Presence, Schema};
 pub use server_id::ServerId;

@@ -32,7 +32,12 @@ pub fn mask_text(text: &str) -> String {
 
 /// The same without the secrets of the rules files.
 pub(crate) fn mask_built_in(text: &str) -> String {
-    overwritten(text, find_with(&BUILT_IN, text))
+    mask_with(&BUILT_IN, text)
+}
+
+/// The same with a stage's rules.
+pub(crate) fn mask_with(rules: &SecretPatterns, text: &str) -> String {
+    overwritten(text, find_with(rules, text))
 }
 
 /// Masks a text from a log as `redact` does, which includes the copies of its secrets. In mcpp's own messages, a password

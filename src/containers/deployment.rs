@@ -511,6 +511,7 @@ impl Deployment {
             labels: self.labels.clone(),
             is_one_call: self.is_one_call(),
             host: None,
+            resource: None,
         }
     }
 

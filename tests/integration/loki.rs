@@ -102,65 +102,6 @@ fn json_encoding_with_custom_labels_and_line_format() {
     );
 }
 
-/// Models a Loki stream: ignores entries more than an hour behind its newest, and lists the first ten of them.
-fn ingest(newest: &mut i64, stream: &StreamAdapter) -> Option<String> {
-    let mut ignored = Vec::new();
-    for entry in &stream.entries {
-        let oldest = *newest - 3_600_000_000_000;
-        if entry.time() >= oldest {
-            *newest = entry.time().max(*newest);
-            continue;
-        }
-        let time = |nanos: i64| chrono::DateTime::from_timestamp_nanos(nanos);
-        ignored.push(format!(
-            "entry with timestamp {} +0000 UTC ignored, reason: 'entry too far behind, entry timestamp is: {}, oldest acceptable \
-             timestamp is: {}',\n",
-            time(entry.time()).format("%Y-%m-%d %H:%M:%S%.f"),
-            time(entry.time()).format("%Y-%m-%dT%H:%M:%SZ"),
-            time(oldest).format("%Y-%m-%dT%H:%M:%SZ"),
-        ));
-    }
-    let count = ignored.len();
-    ignored.truncate(10);
-    let total = format!(
-        "user 'fake', total ignored: {count} out of {} for stream: {}",
-        stream.entries.len(),
-        stream.labels
-    );
-    (count > 0).then(|| ignored.concat() + &total)
-}
-
-#[test]
-fn entries_too_far_behind_become_dead_letters_without_resends() {
-    let newest = std::sync::Mutex::new(0);
-    let web = MockServer::start(move |requests| {
-        let found = streams(requests);
-        assert_eq!(found.len(), 1);
-        match ingest(&mut newest.lock().unwrap(), &found[0]) {
-            Some(text) => HttpReply::Full(400, vec![], text.into_bytes()),
-            None => HttpReply::status(204),
-        }
-    });
-    let dir = test_dir();
-    let text: String = (0..200)
-        .map(|n| {
-            let back = if n > 20 && n % 2 == 1 { 7200 } else { 0 };
-            let time = chrono::DateTime::from_timestamp(START / 1_000_000_000 + n - back, 0).unwrap();
-            format!("{} INFO line {n}\n", time.to_rfc3339_opts(chrono::SecondsFormat::Secs, true))
-        })
-        .collect();
-    run(dir.path(), &text, &format!("url: '{}'", web.url())).assert_code(1);
-    let mut dead: Vec<String> =
-        dead_letters(dir.path()).iter().map(|letter| export::message(&letter["event"]).to_owned()).collect();
-    dead.sort_unstable();
-    let mut wanted: Vec<String> = (21..200).step_by(2).map(|n| format!("line {n}")).collect();
-    wanted.sort_unstable();
-    assert_eq!(dead, wanted);
-    assert!(dead_letters(dir.path())[0]["reason"].as_str().unwrap().starts_with("entry too far behind"));
-    let sent: usize = received_streams(&web).iter().map(|stream| stream.entries.len()).sum();
-    assert_eq!(sent, 200, "each was sent once");
-}
-
 #[test]
 fn only_the_oversized_entry_becomes_a_dead_letter() {
     let web = MockServer::start(|requests| {
@@ -185,8 +126,11 @@ fn only_the_oversized_entry_becomes_a_dead_letter() {
     let letters = dead_letters(dir.path());
     assert_eq!(letters.len(), 1);
     assert_eq!((export::message(&letters[0]["event"]), &letters[0]["status"]), (&long[..], &400.into()));
-    let last = web.requests().pop().unwrap();
-    assert!(streams(&last).iter().all(|stream| stream.entries.iter().all(|entry| entry.line.len() < 100)));
+    assert_eq!(
+        received_streams(&web).iter().map(|stream| stream.entries.len()).sum::<usize>(),
+        3,
+        "none is resent"
+    );
 }
 
 /// The entry whose line starts with `start`.
@@ -253,10 +197,10 @@ fn a_loki_without_structured_metadata_gets_the_fields_in_the_line() {
         assert_eq!(entry(&loki, "four").line, "four trace_id=4bf9 level_x=1");
         assert_eq!(done.stderr.matches("rejects structured metadata").count(), 1, "{}", done.stderr);
         assert!(done.stderr.contains("allow_structured_metadata: true"), "{}", done.stderr);
-        // Only the first request was rejected.
+        // Only the first request was rejected, which had one stream.
         let sent: Vec<EntryAdapter> =
             loki.web.requests().iter().flat_map(streams).flat_map(|stream| stream.entries).collect();
-        assert_eq!(sent.iter().filter(|entry| !entry.metadata.is_empty()).count(), 4, "{sent:?}");
+        assert_eq!(sent.iter().filter(|entry| !entry.metadata.is_empty()).count(), 3, "{sent:?}");
     }
 }
 

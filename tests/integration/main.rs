@@ -82,6 +82,7 @@ mod log_text;
 mod logs;
 mod logstash;
 mod loki;
+mod loki_streams;
 mod long_records;
 mod long_run;
 mod manual;

@@ -438,3 +438,20 @@ fn rejected_spans_are_dead_letters_and_other_events_are_not() {
         .assert_code(78)
         .assert_stderr_contains("no event here has tool call fields");
 }
+
+#[test]
+fn a_relayed_call_hangs_below_the_clients_span() {
+    let parent = "00-7c1d09aa54e2436b8f30d1c25e6b9a47-51b2e0c7d4a38f96-01";
+    let parameters = serde_json::json!({ "name": "ship", "_meta": { "traceparent": parent } });
+    let call = serde_json::json!({ "jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": parameters });
+    let server = r#"read -r call; echo '{"jsonrpc":"2.0","id":1,"result":{"content":[]}}'"#;
+    let log =
+        mcpp(["wrap", "--", "sh", "-c", server]).stdin(format!("{call}\n")).output().assert_code(0).stderr;
+
+    let web = MockServer::start(|_| Web1::status(200));
+    run(test_dir().path(), &log, &format!("url: '{}', signal: traces, protocol: http/json", web.url()))
+        .assert_code(0);
+    let request: Value = serde_json::from_slice(&web.requests()[0].body).unwrap();
+    let span = &request["resourceSpans"][0]["scopeSpans"][0]["spans"][0];
+    assert_eq!([&span["traceId"], &span["parentSpanId"]], [&parent[3..35], &parent[36..52]]);
+}

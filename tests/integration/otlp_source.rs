@@ -12,6 +12,8 @@ use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use prost::Message as _;
 use serde_json::{Value, json};
 
+use crate::harness::mock_server::{HttpReply, MockServer};
+use crate::harness::source_run::SourceRun;
 use crate::harness::{Process, TestDir, export, mcpp, scrape, test_dir, wait_until, write_file};
 
 const PROTOBUF: (&str, &str) = ("content-type", "application/x-protobuf");
@@ -167,8 +169,13 @@ fn acknowledged_calls_of_every_transport_survive_a_kill() {
     receiver.accept("/v1/traces", &[JSON], &recorded("typescript-sdk2-traces.json"));
     receiver.accept("/v1/logs", &[PROTOBUF], &recorded("python-sdk2-logs.pb"));
     receiver.accept(GRPC_TRACES, &[GRPC], &grpc_frame(0, &recorded("python-sdk2-traces.pb")));
-    receiver.accept("/v1/metrics", &[JSON], br#"{"resourceMetrics":[{}]}"#);
-    receiver.accept("/opentelemetry.proto.collector.metrics.v1.MetricsService/Export", &[GRPC], &[0; 5]);
+    let metrics = post(
+        receiver.port,
+        "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export",
+        &[GRPC],
+        &[0; 5],
+    );
+    assert_eq!(metrics.headers["grpc-status"], "12");
     receiver.accept("/v1/traces", &[PROTOBUF], b"");
     let events = receiver.kill();
     export::assert_unique_ids(&events);
@@ -234,7 +241,7 @@ fn bad_requests_get_a_status_in_their_own_encoding_and_store_nothing() {
         ("/v1/traces", &[PROTOBUF, token, GZIP], &bomb, 413),
         ("/v1/traces", &[PROTOBUF, token, ("content-encoding", "br")], &good, 415),
         ("/v1/traces", &[JSON, token], b"{\"resourceSpans\":[", 400),
-        ("/v1/metrics", &[JSON, token], b"no", 400),
+        ("/v1/metrics", &[JSON, token], b"{}", 404),
         ("/v2/traces", &[JSON, token], b"{}", 404),
     ] {
         let reply = post(receiver.port, path, headers, body);
@@ -395,4 +402,95 @@ fn server_behind_a_gateway_counts_its_own_call() {
     }
     let events = receiver.kill();
     assert_eq!([calls(&events, "gateway"), calls(&events, "shop")], [["ship"], ["ship"]]);
+}
+
+/// Sends one record through these stages to the sink `otlp`, and returns its resource's and its scope's members as they arrive.
+fn relay(stages: Value, resource: &Value, scope: &Value) -> [Value; 2] {
+    let (next, port) = (MockServer::start(|_| HttpReply::status(200)), scrape::port());
+    let mut run =
+        SourceRun::new(json!({ "otlp": { "listen": format!("127.0.0.1:{port}"), "timeout": "60s" } }));
+    run.pipeline["stages"] = stages;
+    run.pipeline["sinks"]["out"] = json!({ "otlp": { "url": next.url(), "protocol": "http/json" } });
+    let _process = run.start();
+
+    let record = json!({ "body": { "stringValue": r#"{"message":"stale cart"}"# } });
+    let scopes = json!([{ "scope": scope, "logRecords": [record], "schemaUrl": "https://example.com/2" }]);
+    let group = json!({ "resource": { "attributes": resource }, "scopeLogs": scopes, "schemaUrl": "https://example.com/1" });
+    assert_eq!(
+        post(port, "/v1/logs", &[JSON], json!({ "resourceLogs": [group] }).to_string().as_bytes()).status,
+        200
+    );
+
+    wait_until("the record", || !next.requests().is_empty());
+    let group = &serde_json::from_slice::<Value>(&next.requests()[0].body).unwrap()["resourceLogs"][0];
+    let scoped = &group["scopeLogs"][0];
+    assert_eq!(group["schemaUrl"], "https://example.com/1");
+    assert!(!scoped["logRecords"].to_string().contains("otel.scope"), "{scoped}");
+    let scope = json!([
+        scoped["scope"]["name"],
+        scoped["scope"]["version"],
+        by_name(&scoped["scope"]["attributes"]),
+        scoped["schemaUrl"]
+    ]);
+    [by_name(&group["resource"]["attributes"]), scope]
+}
+
+fn by_name(attributes: &Value) -> Value {
+    let pairs = attributes.as_array().unwrap().iter();
+    Value::Object(
+        pairs.map(|pair| (pair["key"].as_str().unwrap().to_owned(), pair["value"].clone())).collect(),
+    )
+}
+
+#[test]
+fn resource_and_scope_arrive_unchanged_except_by_stages() {
+    let text = |text: &str| json!({ "stringValue": text });
+    let words = |last: &str| json!({ "arrayValue": { "values": [text("serve"), text(last)] } });
+    let sent = json!({
+        "service.name": text("mcp-shop-a1b2"), "deployment.environment.name": text("staging"), "host.name": text("web-1"),
+        "container.id": text(&"a".repeat(64)), "process.pid": { "intValue": "7" }, "debug": { "boolValue": false },
+        "process.command_args": words("--password=hunter2x"), "process.owner": text("ann@example.com"), "empty": text(""),
+        "classpath": text(&"a b ".repeat(600)), "db.password": text("hunter2x"),
+    });
+    let pairs = |members: &Value| {
+        Value::from_iter(
+            members.as_object().unwrap().iter().map(|(key, value)| json!({ "key": key, "value": value })),
+        )
+    };
+    let attributes = |token: &str| json!({ "team": text("web"), "api_token": text(token) });
+    let scope = json!({ "name": "cart", "version": "1.2", "attributes": pairs(&attributes("hunter2y")) });
+    let arrived_scope = |token| json!(["cart", "1.2", attributes(token), "https://example.com/2"]);
+
+    for stages in [
+        json!([]),
+        json!([{ "parse": { "field": "message", "format": "json" } }, { "enrich": { "host": true } }]),
+    ] {
+        assert_eq!(relay(stages, &pairs(&sent), &scope), [sent.clone(), arrived_scope("hunter2y")]);
+    }
+
+    let mut changed = sent.clone();
+    changed["process.command_args"] = words("--password=********");
+    (changed["db.password"], changed["process.owner"]) = (text("********"), text("***************"));
+    changed["deployment.environment.name"] = text("live");
+    changed.as_object_mut().unwrap().remove("host.name");
+    let stages = json!([
+        { "redact": { "email": true } }, { "drop": "labels.host.name" }, { "set": { "labels.deployment.environment.name": "\"live\"" } },
+    ]);
+    assert_eq!(relay(stages, &pairs(&sent), &scope), [changed, arrived_scope("********")]);
+}
+
+#[test]
+fn a_refused_call_has_its_code_under_either_name() {
+    let receiver = Receiver::start("");
+    for (n, name) in ["rpc.status_code", "rpc.response.status_code"].into_iter().enumerate() {
+        let attributes = [("mcp.method.name", "tools/call"), ("gen_ai.tool.name", "quote"), (name, "-32602")]
+            .map(|(key, value)| json!({ "key": key, "value": { "stringValue": value } }));
+        let span = json!({
+            "traceId": format!("{:032x}", n + 1), "spanId": "0000000000000001", "name": "tools/call quote", "kind": 2,
+            "startTimeUnixNano": "1", "endTimeUnixNano": "2", "attributes": attributes,
+        });
+        let request = json!({ "resourceSpans": [{ "scopeSpans": [{ "spans": [span] }] }] });
+        receiver.accept("/v1/traces", &[JSON], request.to_string().as_bytes());
+    }
+    assert_eq!(calls(&receiver.kill(), "unknown_service"), ["quote unknown_tool"; 2]);
 }

@@ -47,6 +47,36 @@ pub struct Origin {
     /// See [`ServerId::host`](super::ServerId::host). The sender sets it on a partition's origin.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub host: Option<String>,
+    /// Set if the origin is an OpenTelemetry resource. It is never saved.
+    #[serde(skip)]
+    pub resource: Option<Arc<ReceivedResource>>,
+}
+
+/// What the sink `otlp` needs besides an [`Origin`] to write a resource as it was received. The attributes are the origin's
+/// labels, so that stages mask and remove them.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ReceivedResource {
+    /// The attributes that are no labels, but fields.
+    pub fields: Vec<ResourceField>,
+    /// The labels whose text is the JSON of another type.
+    pub typed_labels: Vec<String>,
+    /// The labels that come from the resource's container.
+    pub container_labels: Vec<String>,
+    /// The version of the conventions that its names follow, or nothing.
+    pub schema_url: String,
+}
+
+/// An attribute of a resource that a built-in field stands for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ResourceField {
+    /// Its name.
+    pub name: &'static str,
+    /// The field.
+    pub field: super::Field,
+    /// Its value, if the resource had one.
+    pub sent: Option<String>,
+    /// The field's value before any stage, which may be derived or the container's.
+    pub initial: String,
 }
 
 /// Limit on a name that an input chooses, because tables keep a copy of each.

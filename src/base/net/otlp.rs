@@ -2,6 +2,16 @@
 
 use crate::base::event::{Field, Level};
 
+/// The record fields with the parts of a received scope besides its name.
+pub mod scope_fields {
+    /// Its version.
+    pub const VERSION: &str = "otel.scope.version";
+    /// The object of its attributes.
+    pub const ATTRIBUTES: &str = "otel.scope.attributes";
+    /// The version of the conventions that its records follow.
+    pub const SCHEMA_URL: &str = "otel.scope.schema_url";
+}
+
 /// A kind of telemetry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Signal {
@@ -9,20 +19,17 @@ pub enum Signal {
     Logs,
     /// Spans.
     Traces,
-    /// Data points.
-    Metrics,
 }
 
 impl Signal {
     /// Every signal.
-    pub const ALL: [Signal; 3] = [Signal::Logs, Signal::Traces, Signal::Metrics];
+    pub const ALL: [Signal; 2] = [Signal::Logs, Signal::Traces];
 
     /// The HTTP path.
     pub fn path(self) -> &'static str {
         match self {
             Signal::Logs => "/v1/logs",
             Signal::Traces => "/v1/traces",
-            Signal::Metrics => "/v1/metrics",
         }
     }
 
@@ -31,7 +38,6 @@ impl Signal {
         match self {
             Signal::Logs => "/opentelemetry.proto.collector.logs.v1.LogsService/Export",
             Signal::Traces => "/opentelemetry.proto.collector.trace.v1.TraceService/Export",
-            Signal::Metrics => "/opentelemetry.proto.collector.metrics.v1.MetricsService/Export",
         }
     }
 }

@@ -23,7 +23,7 @@ use crate::base::event::tool_calls::{
     ABOUT_INPUT, ARGUMENTS_HASH, DELAY, DROPPED_LINES, ERROR_MARK, INFERRED_SESSION, LISTED_TOOLS,
     LOCKED_OUT, NAME_MAX, NEWER_REVISION, RESULT_HASH, TIMED_OUT, TOLERATED, VIOLATION, session_hash,
 };
-use crate::base::event::{ErrorClass, Nanos, unix_now};
+use crate::base::event::{ErrorClass, Nanos, span_fields, unix_now};
 use crate::base::lexer::escape::escape_into;
 use crate::base::masking::mask_log_text;
 use crate::base::text::human::clean;
@@ -343,8 +343,11 @@ impl CallLog {
         }
         line.text("mcpp.client", call.peer.client.as_deref().unwrap_or_default(), MAX_SHORT);
         line.raw("mcpp.request.size", call.request_size);
-        if let Some(id) = call.trace_id {
-            line.word("trace_id", format_args!("{id:032x}"));
+        if let Some(parent) = call.parent {
+            line.word("trace_id", format_args!("{:032x}", parent.trace_id));
+            if parent.span_id != 0 {
+                line.word(span_fields::PARENT_ID, format_args!("{:016x}", parent.span_id));
+            }
         }
         if call.is_tool_call() {
             const KEY: &str = "gen_ai.tool.call.arguments";

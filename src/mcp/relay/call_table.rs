@@ -107,8 +107,8 @@ pub struct Channel {
     pub agent: u64,
     /// The header `MCP-Protocol-Version`.
     pub version: Option<Arc<str>>,
-    /// The trace id in the header `traceparent`.
-    pub trace_id: Option<u128>,
+    /// The header `traceparent`.
+    pub parent: Option<TraceParent>,
     /// The hash of the request's credentials; 0 if it has none.
     pub credentials: u64,
     /// Whether it is from mcpp's own client.
@@ -167,8 +167,8 @@ pub struct Call {
     pub session: Option<CallSession>,
     /// See [`Message::arguments_hash`].
     pub arguments_hash: u64,
-    /// The trace that the call is part of.
-    pub trace_id: Option<u128>,
+    /// The client's span that the call is part of.
+    pub parent: Option<TraceParent>,
     /// Length of the request in bytes.
     pub request_size: u64,
     /// The start of the masked arguments, if they are logged.
@@ -759,7 +759,7 @@ impl<R: Reporter> CallTable<R> {
             user: channel.user.clone(),
             session,
             arguments_hash: message.arguments_hash,
-            trace_id: trace_id(&message.traceparent).or(channel.trace_id),
+            parent: TraceParent::parse(&message.traceparent).or(channel.parent),
             request_size: message.size,
             arguments: masked(&message.excerpt),
             is_announced: false,
@@ -979,11 +979,26 @@ pub fn masked(text: &[u8]) -> Box<str> {
     truncated(mask_log_text(&String::from_utf8_lossy(text)).as_bytes(), MAX_TEXT)
 }
 
-/// The trace id of a W3C `traceparent`: `VERSION-TRACE-PARENT-FLAGS`.
-pub fn trace_id(traceparent: &[u8]) -> Option<u128> {
-    let digits = traceparent.split(|byte| *byte == b'-').nth(1)?;
-    let is_hex = digits.len() == 32 && digits.iter().all(u8::is_ascii_hexdigit);
-    u128::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok().filter(|id| is_hex && *id != 0)
+/// The ids in a W3C `traceparent`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TraceParent {
+    /// The trace.
+    pub trace_id: u128,
+    /// The client's span; 0 if the header has no valid one.
+    pub span_id: u64,
+}
+
+impl TraceParent {
+    /// Reads `VERSION-TRACE-PARENT-FLAGS`.
+    pub fn parse(text: &[u8]) -> Option<TraceParent> {
+        fn id<const N: usize>(digits: Option<&[u8]>) -> Option<[u8; N]> {
+            let mut bytes = [0; N];
+            hex::decode_to_slice(digits?, &mut bytes).ok().map(|()| bytes)
+        }
+        let mut parts = text.split(|byte| *byte == b'-').skip(1);
+        let trace_id = id(parts.next()).map(u128::from_be_bytes).filter(|id| *id != 0)?;
+        Some(TraceParent { trace_id, span_id: id(parts.next()).map_or(0, u64::from_be_bytes) })
+    }
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! `loki`: sends events to Grafana Loki through its push API.
 //!
 //! * A stream is identified by a few low-cardinality labels. All other fields are structured metadata.
-//! * By default one request is in flight, so a stream's entries arrive in read order. Within a request they always do.
-//! * Entries that Loki reports as ignored become dead letters with its reason. Entries with an unknown outcome are
-//!   resent; Loki deduplicates them.
+//! * By default one request is in flight, so a stream's entries arrive in read order, or by time if they are an hour apart.
+//! * Entries that Loki reports as ignored become dead letters with its reason; [`stream_states`] sees to it that Loki reports
+//!   them. Entries with an unknown outcome are resent; Loki deduplicates them.
 //! * Structured metadata that Loki does not accept moves into the line; see [`limits`].
 //!
 //! Entries have no sequence numbers: Loki stores two events with the same stream, time and line as one.
@@ -19,7 +19,7 @@ use reqwest::Url;
 use reqwest::header::HeaderName;
 
 use crate::base::config::{Diags, Settings};
-use crate::base::event::{BoxFuture, Event, Field, Schema};
+use crate::base::event::{BoxFuture, Event, Field, Schema, unix_now};
 use crate::base::lexer::short_text::PaddedText;
 
 use crate::base::text::event_fields::check_time_is_kept;
@@ -40,10 +40,14 @@ mod limits;
 mod names;
 mod probe;
 mod push;
-mod response;
+pub(super) mod push_streams;
+pub(super) mod response;
+pub(super) mod stream_states;
 
 pub(super) use limits::DISALLOWED;
 use limits::TenantLimits;
+use push_streams::Push;
+use stream_states::StreamStates;
 
 /// Registry entry for this sink.
 pub const KIND: SinkKind = SinkKind {
@@ -209,6 +213,7 @@ pub struct Loki {
     configured: [bool; 2],
     /// Limits learned from Loki's responses.
     tenants: TenantLimits,
+    streams: StreamStates,
     /// Whether each warning was logged: structured metadata is disabled; an event has too much of it.
     logged: [AtomicBool; 2],
     client: HttpClient,
@@ -252,6 +257,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         compression: settings.compression,
         configured: [settings.labels.is_some(), settings.metadata.is_some()],
         tenants: TenantLimits::default(),
+        streams: StreamStates::default(),
         logged: Default::default(),
         client,
     })))
@@ -337,6 +343,10 @@ impl NetworkSink for Loki {
 
     fn preview(&self, group: &str, _frame: &RequestFrame<'_>) -> Result<Vec<(&'static str, String)>, String> {
         Ok(vec![("tenant", group.to_owned())])
+    }
+
+    fn first_part(&self, request: &Request) -> Option<Vec<usize>> {
+        self.streams.first_part(&Push::new(request, &entry::LokiFormat), unix_now())
     }
 
     fn build_body(&self, request: &Request) -> Result<RequestBody, String> {

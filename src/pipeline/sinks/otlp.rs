@@ -2,6 +2,7 @@
 //!
 //! * HTTP and gRPC carry the same request: resources, scopes and records, named as in `docs/tables/fields.md`. [`trace_span`]
 //!   maps calls to spans.
+//! * Loki gets its requests, and its answers are read, as by the sink `loki`.
 //! * A record resent after a failure may arrive twice; `log.record.uid` identifies the duplicates.
 
 use std::collections::BTreeMap;
@@ -12,16 +13,18 @@ use reqwest::Method;
 use reqwest::header::{CONTENT_ENCODING, CONTENT_TYPE, TE};
 
 use crate::base::config::{Diags, Settings};
-use crate::base::event::{BoxFuture, Event, Field, RowFlags, Schema};
+use crate::base::event::{BoxFuture, Event, Field, RowFlags, Schema, unix_now};
 use crate::base::net::otlp::Signal;
 
 use crate::base::text::event_fields;
 use crate::base::text::event_fields::check_time_is_kept;
 use crate::base::text::template::{Template, to_utf8};
+use crate::pipeline::sinks::loki::push_streams::Push;
+use crate::pipeline::sinks::loki::response::{self as loki_response, RESPONSE_LIMIT};
+use crate::pipeline::sinks::loki::stream_states::StreamStates;
 use crate::pipeline::sinks::shared::delivery::DeliveryOptions;
 use crate::pipeline::sinks::shared::http_client::{
     self, Compression, ConnectionSettings, HttpClient, HttpResponse, HttpVersion, RequestBody,
-    SHORT_RESPONSE_LIMIT,
 };
 use crate::pipeline::sinks::shared::network_sink::{
     NetworkSink, Request, RequestError, RequestFrame, SinkResponse,
@@ -31,12 +34,15 @@ use crate::pipeline::sinks::shared::{AnySink, Chunk, EventInterest, SinkKind};
 
 mod endpoint;
 mod log_record;
+mod loki_format;
+mod received;
 mod record;
 mod request;
 mod response;
 mod trace_span;
 
 use endpoint::{EndpointUrl, ReceiverEndpoint};
+use loki_format::LokiFormat;
 
 /// Registry entry for this sink.
 pub const KIND: SinkKind = SinkKind {
@@ -105,7 +111,7 @@ pub struct OtlpSettings {
     /// Resource attributes to add or override: `deployment.environment.name: production`. Fields in braces are replaced
     /// by their values; empty attributes are omitted. By default the resource has `service.name` (the deployment),
     /// `container.id`, `container.name`, `mcp.template`, `host.name`, `container.image.name` and
-    /// `container.label.NAME`, if known.
+    /// `container.label.NAME`, if known. An event from the source `otlp` keeps its resource and its scope.
     #[serde(default)]
     pub resource: BTreeMap<String, String>,
     /// Add the raw record as `log.record.original`. Always added for records that are not valid UTF-8.
@@ -150,7 +156,16 @@ pub struct Otlp {
     /// All fields that the resource depends on.
     resource_fields: Vec<Field>,
     original: bool,
+    /// Set if the receiver is Loki.
+    loki_streams: Option<StreamStates>,
     client: HttpClient,
+}
+
+/// The records of a request, for reading its response.
+#[derive(Clone, Copy)]
+enum Sent<'a> {
+    Count(usize),
+    ToLoki(&'a Push<'a>, &'a StreamStates),
 }
 
 fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
@@ -199,6 +214,7 @@ fn build(given: &Settings<'_>, diags: &mut Diags) -> Option<AnySink> {
         ReceiverEndpoint::resolve(endpoint.url, settings.signal, &client)
     };
     Some(AnySink::Network(Box::new(Otlp {
+        loki_streams: loki_format::is_loki(&endpoint.targets().0.url).then(StreamStates::default),
         endpoint,
         signal: settings.signal,
         protocol: settings.protocol,
@@ -233,21 +249,26 @@ impl Otlp {
         }
     }
 
-    /// Sends a body of `count` records once; returns the response and the URL that gave it.
-    async fn post(&self, body: RequestBody, count: usize) -> Result<(SinkResponse, &str), RequestError> {
+    /// The request as Loki's streams, if it goes there.
+    fn as_push<'a>(&'a self, request: &'a Request) -> Option<(Push<'a>, &'a StreamStates)> {
+        self.loki_streams.as_ref().map(|states| (Push::new(request, &LokiFormat), states))
+    }
+
+    /// Sends a body once; returns the response and the URL that gave it.
+    async fn post(&self, body: RequestBody, sent: Sent<'_>) -> Result<(SinkResponse, &str), RequestError> {
         let (target, other) = self.endpoint.targets();
-        if self.protocol == OtlpProtocol::Grpc {
+        if let (OtlpProtocol::Grpc, Sent::Count(count)) = (self.protocol, sent) {
             return Ok((self.call_grpc(target, body, count).await?, &target.display_url));
         }
         let reply = self.exchange(target, body.clone()).await?;
-        let result = self.interpret_response(&reply, count, target);
+        let result = self.interpret_response(&reply, sent, target);
         if let Some(other) = other.filter(|_| endpoint::is_missing(&reply)) {
             // Use the fallback's response only if that URL exists.
             if let Ok(reply) = self.exchange(other, body).await
                 && !endpoint::is_missing(&reply)
             {
                 self.endpoint.prefer(other);
-                return Ok((self.interpret_response(&reply, count, other)?, &other.display_url));
+                return Ok((self.interpret_response(&reply, sent, other)?, &other.display_url));
             }
             let reason = match result {
                 Err(RequestError::Denied { reason }) => reason,
@@ -273,14 +294,14 @@ impl Otlp {
         if let Some(encoding) = self.compression.name() {
             builder = builder.header(CONTENT_ENCODING, encoding);
         }
-        self.client.send(builder, &target.display_url, SHORT_RESPONSE_LIMIT).await
+        self.client.send(builder, &target.display_url, RESPONSE_LIMIT).await
     }
 
     /// Interprets an HTTP response.
     fn interpret_response(
         &self,
         reply: &HttpResponse,
-        count: usize,
+        sent: Sent<'_>,
         target: &EndpointUrl,
     ) -> Result<SinkResponse, RequestError> {
         if endpoint::is_html_page(reply) {
@@ -293,7 +314,21 @@ impl Otlp {
         if reply.status.as_u16() == 415 {
             reply.check_with_format_hint(&target.display_url, self.compression, "protocol")?;
         }
-        response::from_http(reply, count, &target.display_url)
+
+        let to = &target.display_url;
+        match sent {
+            // Loki refuses a request without records.
+            Sent::Count(0) if reply.status.as_u16() == 422 => Ok(SinkResponse::AllStored),
+            Sent::Count(count) => response::from_http(reply, count, to),
+            // Other receivers have the same path, and may report a partial success.
+            Sent::ToLoki(push, states) if reply.status.is_success() => {
+                states.record_success(push, unix_now());
+                response::from_http(reply, push.len, to)
+            }
+            Sent::ToLoki(push, states) => {
+                loki_response::interpret(&response::with_plain_message(reply, to)?, push, states, to)
+            }
+        }
     }
 
     /// Sends a body over gRPC.
@@ -309,7 +344,7 @@ impl Otlp {
             builder = builder.header("grpc-encoding", encoding).header("grpc-accept-encoding", encoding);
         }
         let (reply, trailers) =
-            self.client.send_with_trailers(builder, &target.display_url, SHORT_RESPONSE_LIMIT).await?;
+            self.client.send_with_trailers(builder, &target.display_url, RESPONSE_LIMIT).await?;
         response::from_grpc(&reply, &trailers, count, &target.display_url)
     }
 }
@@ -346,11 +381,28 @@ impl NetworkSink for Otlp {
         let (id, start) = (event.id(), chunk.bytes.len());
         let Chunk { bytes, scratch, shared, .. } = chunk;
         let may_read_record = event.row().flags.has(RowFlags::EXTRACTED) || self.has_resource_fields;
-        shared.write(&event, PartFields { all: &self.resource_fields, may_read_record }, bytes, |out| {
-            request::write_resource(out, |out| record::write_resource(&event, &self.resource, scratch, out));
+        let received = event.batch.origin(event.row()).origin.resource.as_deref();
+        let mut write_resource = |out: &mut Vec<u8>| {
+            request::write_resource(out, |out| match received {
+                Some(received) => received::write_resource(&event, received, &self.resource, out),
+                None => record::write_resource(&event, &self.resource, scratch, out),
+            });
             0
-        });
+        };
+        if received.is_some() && event.batch.columns().iter().any(|(field, _)| field.is_label()) {
+            write_resource(bytes);
+        } else {
+            shared.write(
+                &event,
+                PartFields { all: &self.resource_fields, may_read_record },
+                bytes,
+                write_resource,
+            );
+        }
         match self.signal {
+            OtlpSignal::Logs if event.row().flags.has(RowFlags::OTLP) => {
+                received::write_scope(&event, scratch, bytes)
+            }
             OtlpSignal::Logs => {
                 request::write_scope(&to_utf8(event_fields::known(&event, Field::LOGGER), scratch), bytes)
             }
@@ -366,16 +418,32 @@ impl NetworkSink for Otlp {
 
     fn delivery(&self) -> DeliveryOptions {
         // Well below gRPC's default limit of 4 MiB. Also bounds the dead letters from one partial success.
-        DeliveryOptions { events: 2_000, bytes: 1 << 20, ..DeliveryOptions::default() }
+        let options = DeliveryOptions { events: 2_000, bytes: 1 << 20, ..DeliveryOptions::default() };
+        // A request that overtakes another may make Loki refuse that.
+        if self.loki_streams.is_some() { DeliveryOptions { in_flight: 1, ..options } } else { options }
+    }
+
+    fn first_part(&self, request: &Request) -> Option<Vec<usize>> {
+        let (push, states) = self.as_push(request)?;
+        states.first_part(&push, unix_now())
     }
 
     fn build_body(&self, request: &Request) -> Result<RequestBody, String> {
-        self.compress_and_frame(self.transcode(request::protobuf(request)?)?)
+        let push = self.as_push(request).map(|(push, _)| push);
+        self.compress_and_frame(self.transcode(request::protobuf(request, push.as_ref())?)?)
     }
 
     fn send<'a>(&'a self, request: &'a Request) -> BoxFuture<'a, Result<SinkResponse, RequestError>> {
         Box::pin(async move {
-            let error = match self.post(request.body().clone(), request.len()).await {
+            let push = self.as_push(request);
+            let sent = match &push {
+                Some((push, states)) => {
+                    states.record_attempt(push, unix_now());
+                    Sent::ToLoki(push, states)
+                }
+                None => Sent::Count(request.len()),
+            };
+            let error = match self.post(request.body().clone(), sent).await {
                 Ok((response, _)) => return Ok(response),
                 Err(error) => error,
             };
@@ -391,10 +459,9 @@ impl NetworkSink for Otlp {
 
     fn probe(&self) -> BoxFuture<'_, Result<String, RequestError>> {
         Box::pin(async {
-            // Every receiver accepts an empty request.
             let body = self.transcode(Vec::new()).and_then(|body| self.compress_and_frame(body));
             let body = body.map_err(|reason| RequestError::Rejected { status: None, reason })?;
-            let (_, display_url) = self.post(body, 0).await?;
+            let (_, display_url) = self.post(body, Sent::Count(0)).await?;
             Ok(format!("{display_url} accepts {}", self.signal.item_name()))
         })
     }

@@ -50,12 +50,12 @@ pub const KIND: SourceKind = SourceKind {
     build,
 };
 
-/// Receives OpenTelemetry log records and spans over gRPC and HTTP, on one port. Metrics are accepted and discarded.
+/// Receives OpenTelemetry log records and spans over gRPC and HTTP, on one port. Metrics are refused.
 /// [Receiving logs](../reference/receiving.md#opentelemetry) sets up a server that sends its tool calls.
 ///
 /// These events need no `parse`. `deployment` is the resource's `service.name`, `container` its `container.id`, and `logger`
-/// the scope. The resource's other attributes are labels, such as `labels.host.name`. A record's attributes, `trace_id` and
-/// `span_id` are its fields.
+/// the scope. The resource's other attributes are labels, such as `labels.host.name`. A record's attributes, `trace_id`,
+/// `span_id`, `otel.scope.version` and `otel.scope.attributes` are its fields. A resource may have 1,024 attributes and 128 KiB.
 ///
 /// A span has `event.kind: span`, its name as the message, and its end as the time. It also has the fields `parent_span_id`,
 /// `duration_ms`, `span.kind`, `span.remote_parent`, `span.status`, `span.status_message` and `span.events`, but no links.
@@ -103,7 +103,9 @@ fn route(head: &Parts) -> Result<(Transport, Signal), Refusal> {
         let (traces, logs) = (path_of(Signal::Traces), path_of(Signal::Logs));
         return Err(Refusal::new(
             StatusCode::NOT_FOUND,
-            format!("send spans to {traces} and logs to {logs}"),
+            format!(
+                "send spans to {traces} and logs to {logs}; mcpp takes no metrics, so set OTEL_METRICS_EXPORTER=none"
+            ),
         ));
     };
     if head.method != Method::POST {

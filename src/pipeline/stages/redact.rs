@@ -84,6 +84,8 @@ pub fn for_reports() -> Stage {
 
 struct Redact {
     rules: SecretPatterns,
+    /// All rules, if `chosen` has some of them. A label gets stars in place of a hash.
+    label_rules: Option<SecretPatterns>,
     chosen: Option<ChosenValues>,
     open_keys: OpenKeys,
     payloads: PayloadSetting,
@@ -122,7 +124,7 @@ impl Map for Redact {
 
     fn apply(&self, batch: &mut Batch) {
         if !self.masks_quoted_only {
-            labels::mask(batch);
+            labels::mask(batch, self.label_rules.as_ref().unwrap_or(&self.rules));
         }
         self.mask_values(batch);
         // A secret that only an argument names may have a copy elsewhere, so this comes last.
@@ -136,6 +138,7 @@ impl Redact {
     /// A stage for these secrets and those of the rules files.
     fn new(mut secrets: OwnSecrets, replacement: Replacement) -> Redact {
         secrets.extend(OwnSecrets::installed().cloned().unwrap_or_default());
+        let label_rules = matches!(replacement, Replacement::Hash(_)).then(|| secrets.to_patterns());
         let (rules, chosen) = match replacement {
             Replacement::Stars => {
                 let chosen =
@@ -154,6 +157,7 @@ impl Redact {
         };
         Redact {
             rules,
+            label_rules,
             chosen,
             open_keys: OpenKeys::default(),
             payloads: PayloadSetting::Keep,

@@ -14,6 +14,7 @@ use mcpp::pipeline::stages::Stage;
 /// A partition of a container called `mcp-demo-0127-164730-abcdef12`.
 pub fn partition() -> Arc<PartitionId> {
     let origin = Origin {
+        resource: None,
         deployment: Some("mcp-demo-0127-164730-abcdef12".into()),
         template: Some("demo".into()),
         container: Some("c0ffee".into()),

@@ -216,6 +216,7 @@ fn container_origin(block: &InputBlock) -> Origin {
         host: None,
         is_one_call: crate::containers::deployment::is_one_call(name, &labels, None),
         labels,
+        resource: None,
     }
 }
 

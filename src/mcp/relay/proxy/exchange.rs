@@ -18,7 +18,7 @@ use crate::base::config::http_defaults::error_words;
 use crate::base::lexer::sse::{EventParser, EventPart, append_up_to};
 use crate::base::net::host::split_origin;
 use crate::mcp::answer_check::Delivery;
-use crate::mcp::relay::call_table::{AccessRequest, Channel, ExchangeEnd, Scope, label, trace_id};
+use crate::mcp::relay::call_table::{AccessRequest, Channel, ExchangeEnd, Scope, TraceParent, label};
 use crate::mcp::relay::scanner::{Message, Scanner};
 
 const SESSION_ID: HeaderName = HeaderName::from_static("mcp-session-id");
@@ -89,7 +89,7 @@ impl Exchange {
             is_probe: from.is_probe,
             target: head.uri.path_and_query().map_or(0, |target| xxh3_64(target.as_str().as_bytes())),
             version: header(PROTOCOL_VERSION).and_then(label),
-            trace_id: header(TRACEPARENT).and_then(trace_id),
+            parent: header(TRACEPARENT).and_then(TraceParent::parse),
             ..Channel::default()
         };
         if head.method != Method::GET {

@@ -2,14 +2,14 @@
 //!
 //! * A frame's header identifies the stream: its labels as a JSON object, sorted by name. Its body is one
 //!   `EntryAdapter`, so a protobuf request is assembled by copying; JSON requests are converted from the same bytes.
-//! * Within a request, a stream's entries keep their arrival order.
+//! * The stream with the most entries comes last, because Loki reports only that one's rate limit.
 
 use std::borrow::Cow;
 
 use prost::Message as _;
-use rustc_hash::FxHashMap;
 use serde_json::{Map, Value as Json};
 
+use super::push_streams::{EntryFormat, EntrySize, Push, PushStream};
 use crate::base::event::{Nanos, time};
 use crate::base::lexer::short_text::{PaddedText, append_prefix};
 use crate::base::sorting::IntoMap as _;
@@ -144,18 +144,46 @@ pub fn metadata_names(body: &[u8]) -> impl Iterator<Item = &[u8]> {
     pairs.map(|(_, pair)| fields(pair).next().map_or(&[][..], |(_, name)| name))
 }
 
-/// Groups a request's frames by stream: each frame header with the indices of its frames.
-pub fn streams(request: &Request) -> Vec<(&[u8], Vec<usize>)> {
-    let mut found: Vec<(&[u8], Vec<usize>)> = Vec::new();
-    let mut index_by_header: FxHashMap<&[u8], usize> = FxHashMap::default();
-    for (at, piece) in request.iter_frames().enumerate() {
-        let index = *index_by_header.entry(piece.header).or_insert_with(|| {
-            found.push((piece.header, Vec::new()));
-            found.len() - 1
-        });
-        found[index].1.push(at);
+/// The frames of the sink `loki`.
+pub struct LokiFormat;
+
+impl EntryFormat for LokiFormat {
+    fn stream<'a>(&self, header: &'a [u8]) -> &'a [u8] {
+        header
     }
-    found
+
+    fn family(&self, stream: &[u8]) -> u64 {
+        xxhash_rust::xxh3::xxh3_64(stream)
+    }
+
+    fn name(&self, stream: &[u8]) -> Option<String> {
+        Some(label_text(stream))
+    }
+
+    /// [`EntryWriter`] begins with both parts of the time.
+    #[inline]
+    fn time(&self, body: &[u8]) -> Nanos {
+        let [0x0a, _, 0x08, rest @ ..] = body else { return 0 };
+        let mut rest = rest;
+        let seconds = prost::encoding::decode_varint(&mut rest).unwrap_or(0) as i64;
+        let nanos =
+            rest.strip_prefix(&[0x10]).and_then(|mut rest| prost::encoding::decode_varint(&mut rest).ok());
+        seconds.saturating_mul(time::SECOND).saturating_add(nanos.unwrap_or(0) as i64)
+    }
+
+    fn size(&self, body: &[u8]) -> EntrySize {
+        let entry = read(body).unwrap_or_default();
+        EntrySize { line: entry.line.len(), pairs: entry.metadata.len(), metadata: entry.metadata_size() }
+    }
+}
+
+/// A request's streams in the order in which they are sent.
+fn streams(request: &Request) -> Vec<PushStream<'_>> {
+    let mut streams = Push::new(request, &LokiFormat).streams;
+    if let Some(largest) = (0..streams.len()).max_by_key(|at| streams[*at].entries.len()) {
+        streams[largest..].rotate_left(1);
+    }
+    streams
 }
 
 /// Parses the labels in a frame header.
@@ -191,8 +219,9 @@ pub fn label_text(header: &[u8]) -> String {
 
 /// Appends an uncompressed `PushRequest`. `bodies` holds the entry of each frame.
 pub fn write_protobuf(request: &Request, bodies: &[Cow<'_, [u8]>], out: &mut Vec<u8>) {
-    for (header, indices) in streams(request) {
-        let (labels, entries) = (label_text(header), indices.iter().map(|at| &bodies[*at]));
+    for stream in streams(request) {
+        let labels = label_text(stream.header);
+        let entries = stream.entries.iter().map(|entry| &bodies[entry.index]);
         let length: usize = entries.clone().map(|entry| field_len(entry.len())).sum();
         begin_field(0x0a, field_len(labels.len()) + length, out);
         write_field(0x0a, labels.as_bytes(), out);
@@ -203,10 +232,10 @@ pub fn write_protobuf(request: &Request, bodies: &[Cow<'_, [u8]>], out: &mut Vec
 /// Encodes the request as JSON.
 pub fn json(request: &Request, bodies: &[Cow<'_, [u8]>]) -> Result<Vec<u8>, String> {
     let mut all = Vec::new();
-    for (header, indices) in streams(request) {
-        let mut values = Vec::with_capacity(indices.len());
-        for at in indices {
-            let entry = read(&bodies[at])?;
+    for PushStream { header, entries, .. } in streams(request) {
+        let mut values = Vec::with_capacity(entries.len());
+        for entry in entries {
+            let entry = read(&bodies[entry.index])?;
             let mut value = vec![Json::from(entry.time().to_string()), Json::from(entry.line)];
             if !entry.metadata.is_empty() {
                 let pairs = entry.metadata.into_iter().map(|pair| (pair.name, Json::from(pair.value)));

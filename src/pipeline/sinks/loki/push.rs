@@ -6,13 +6,17 @@ use std::sync::atomic::Ordering;
 use reqwest::header::{CONTENT_ENCODING, CONTENT_TYPE, HeaderValue};
 use reqwest::{Method, RequestBuilder, Url};
 
-use crate::pipeline::sinks::shared::http_client::{Compression, RequestBody, SHORT_RESPONSE_LIMIT};
+use crate::base::event::unix_now;
+use crate::pipeline::sinks::shared::FrameResult;
+use crate::pipeline::sinks::shared::http_client::{Compression, RequestBody};
 use crate::pipeline::sinks::shared::line_format::LineFormat;
 use crate::pipeline::sinks::shared::network_sink::{Request, RequestError, SinkResponse};
 use crate::pipeline::sinks::shared::protobuf::write_varint;
 use crate::pipeline::sinks::shared::request_body::with_scratch;
 
 use super::limits::{self, EntryLimits, Overflow};
+use super::push_streams::Push;
+use super::response::RESPONSE_LIMIT;
 use super::{Loki, PushEncoding, TENANT, entry, names, response};
 
 /// Maximum times a request is rewritten for newly learned limits: once per limit.
@@ -92,8 +96,10 @@ impl Loki {
             PushEncoding::Json => "application/json",
         };
         let mut body = request.body().clone();
+        let push = Push::new(request, &entry::LokiFormat);
         let mut rounds = 0;
         loop {
+            self.streams.record_attempt(&push, unix_now());
             let mut builder = self.new_request(Method::POST, self.url.clone(), request.group())?;
             builder = builder.header(CONTENT_TYPE, content_type);
             // Snappy is implied by the protobuf encoding and needs no header.
@@ -101,7 +107,12 @@ impl Loki {
                 builder = builder.header(CONTENT_ENCODING, encoding);
             }
             let reply =
-                self.client.send(builder.body(body.clone()), &self.display_url, SHORT_RESPONSE_LIMIT).await?;
+                self.client.send(builder.body(body.clone()), &self.display_url, RESPONSE_LIMIT).await?;
+            if reply.status.as_u16() == 415 {
+                reply.check_with_format_hint(&self.display_url, self.compression, "encoding")?;
+            }
+            let response = response::interpret(&reply, &push, &self.streams, &self.display_url);
+
             rounds += 1;
             // The body may predate limits learned from another response.
             if reply.status.as_u16() == 400
@@ -110,13 +121,18 @@ impl Loki {
                 && let Ok(smaller) = self.to_body(request)
                 && smaller.to_bytes() != body.to_bytes()
             {
+                self.streams.record_omission(&push);
+                if let Ok(SinkResponse::Each { mut results, after }) = response
+                    && results.contains(&FrameResult::Stored)
+                {
+                    let others = results.iter_mut().filter(|result| **result != FrameResult::Stored);
+                    others.for_each(|result| *result = FrameResult::Busy);
+                    return Ok(SinkResponse::Each { results, after });
+                }
                 body = smaller;
                 continue;
             }
-            if reply.status.as_u16() == 415 {
-                reply.check_with_format_hint(&self.display_url, self.compression, "encoding")?;
-            }
-            return response::interpret(&reply, request, &self.display_url);
+            return response;
         }
     }
 

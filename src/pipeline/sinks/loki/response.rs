@@ -1,68 +1,81 @@
 //! Derives per-entry results from Loki's responses.
 //!
-//! * Loki stores the valid entries of a request and rejects the rest with one error message. That message either names
-//!   an exceeded limit, or lists one stream's first ten ignored entries with their times, and the total.
+//! * Loki stores the valid entries of a request and rejects the rest with one error message. The ingester's lists one stream's
+//!   first ten ignored entries with their times, and the total. The distributor's counts all entries that exceed a limit, and
+//!   comes only if the ingester has no error.
 //! * Entries that the message identifies are rejected, or busy if rate-limited. Entries that it proves stored are
-//!   stored. The rest are busy and resent immediately; Loki deduplicates them.
+//!   stored. The rest are busy and resent; Loki deduplicates them.
 //! * An unrecognized message rejects the whole request, which is then split until the cause is isolated.
 
+use std::mem::discriminant;
 use std::time::Duration;
 
-use crate::base::event::{Nanos, time};
+use crate::base::event::{Nanos, SECOND, time, unix_now};
+use crate::base::sorting::SharedSort as _;
 use crate::pipeline::sinks::shared::http_client::HttpResponse;
-use crate::pipeline::sinks::shared::network_sink::{Request, RequestError, SinkResponse};
+use crate::pipeline::sinks::shared::network_sink::{RequestError, SinkResponse};
 use crate::pipeline::sinks::shared::{FrameResult, Rejection};
 
-use super::entry;
 use super::limits::{LINE_TOO_LONG, TOO_LARGE, TOO_MANY, number_after, split_at_phrase};
+use super::push_streams::{Push, PushEntry};
+use super::stream_states::{Cutoff, StreamStates};
+
+/// Read limit for a response, which may have a message for each entry.
+pub const RESPONSE_LIMIT: usize = 8 << 20;
 
 /// Error text for a tenant whose ingestion is temporarily blocked. The status is configurable in Loki and may be 400.
 const BLOCKED: &str = "ingestion blocked for user";
 
-/// Interprets a response. `to` is the display address.
-pub(super) fn interpret(
+/// Follows the number of a distributor's errors with one message.
+const COUNTED: &str = " errors like: ";
+
+/// What a message says about a push.
+struct Attribution {
+    results: Vec<FrameResult>,
+    cutoff: Option<Cutoff>,
+}
+
+/// Interprets a response, and notes what it shows about the streams. `to` is the display address.
+pub fn interpret(
     reply: &HttpResponse,
-    request: &Request,
+    push: &Push<'_>,
+    states: &StreamStates,
     to: &str,
 ) -> Result<SinkResponse, RequestError> {
-    match reply.status.as_u16() {
-        200 | 204 => return Ok(SinkResponse::AllStored),
-        // An operator may configure such a status for blocked tenants; nothing was stored.
-        status @ 201..=299 => {
-            let reason =
-                format!("{to} answered {status}, which does not confirm storage: {}", reply.body_excerpt());
-            return Err(RequestError::Denied { reason });
-        }
-        400 | 429 => {}
-        _ => {
-            reply.check(to)?;
-            return Ok(SinkResponse::AllStored);
-        }
-    }
     let status = reply.status.as_u16();
+    if matches!(status, 200 | 204) {
+        states.record_success(push, unix_now());
+        return Ok(SinkResponse::AllStored);
+    }
+
     let text = String::from_utf8_lossy(&reply.body);
-    if split_at_phrase(&text, BLOCKED).is_some() {
-        return Err(RequestError::Denied {
-            reason: format!("{to} answered {}: {}", reply.status, reply.body_excerpt()),
-        });
-    }
-    let results = match results_from_ignored_list(&text, request, reply) {
-        Some(results) => Some(results),
-        None if status == 400 => results_from_limits(&text, request, reply),
-        None => None,
+    // An operator may configure any status for blocked tenants; nothing was stored.
+    let Err(error) = reply.check(to) else {
+        let reason =
+            format!("{to} answered {status}, which does not confirm storage: {}", reply.body_excerpt());
+        return Err(RequestError::Denied { reason });
     };
-    match results {
-        // Retry immediately only if this attempt made progress.
-        Some(results) if results.iter().any(|result| *result != FrameResult::Busy) => {
-            let rate_limited = status == 429;
-            let after = if rate_limited { reply.retry_after() } else { Some(Duration::ZERO) };
-            Ok(SinkResponse::Each { results, after })
-        }
-        _ => Err(reply
-            .check(to)
-            .err()
-            .unwrap_or(RequestError::Retryable { reason: text.into_owned(), after: None })),
+    if !matches!(status, 400 | 429) {
+        return Err(error);
     }
+    if split_at_phrase(&text, BLOCKED).is_some() {
+        return Err(RequestError::Denied { reason: error.to_string() });
+    }
+    if status == 429 {
+        states.record_omission(push);
+    }
+
+    let attribution = match from_ignored_list(&text, push, reply) {
+        None if status == 400 => Some(from_limits(&text, push, reply)),
+        found => found,
+    };
+    let Some(Attribution { mut results, cutoff }) = attribution else { return Err(error) };
+    states.record_results(push, &mut results, cutoff, unix_now());
+    if results.iter().all(|result| *result == FrameResult::Busy) {
+        return Err(error);
+    }
+    let after = if status == 429 { reply.retry_after() } else { Some(Duration::ZERO) };
+    Ok(SinkResponse::Each { results, after })
 }
 
 /// An ignored entry listed in the response.
@@ -71,51 +84,62 @@ struct RejectedEntry<'a> {
     reason: &'a str,
 }
 
-/// Reads `entry with timestamp T ignored, reason: 'R',` … `total ignored: N out of M for stream: S`.
-fn results_from_ignored_list(
-    text: &str,
-    request: &Request,
-    reply: &HttpResponse,
-) -> Option<Vec<FrameResult>> {
-    let mut listed = Vec::new();
-    let mut unread = text;
-    while let Some((_, part)) = split_at_phrase(unread, "entry with timestamp ") {
-        let (at, rest) = split_at_phrase(part, " ignored, reason: '")?;
-        let end = rest.find("',\n").or_else(|| rest.find("' for stream")).or_else(|| rest.rfind('\''))?;
-        listed.push(RejectedEntry { at: parse_go_time(at)?, reason: &rest[..end] });
-        unread = &rest[end..];
+/// `entry with timestamp T ignored, reason: 'R',` … `total ignored: N out of M for stream: S`.
+struct IgnoredList<'a> {
+    listed: Vec<RejectedEntry<'a>>,
+    ignored: usize,
+    stream_len: usize,
+    stream: &'a str,
+}
+
+impl IgnoredList<'_> {
+    fn parse(text: &str) -> Option<IgnoredList<'_>> {
+        let mut listed = Vec::new();
+        let mut unread = text;
+        while let Some((_, part)) = split_at_phrase(unread, "entry with timestamp ") {
+            let (at, rest) = split_at_phrase(part, " ignored, reason: '")?;
+            let end = rest.find("',\n").or_else(|| rest.find("' for stream")).or_else(|| rest.rfind('\''))?;
+            listed.push(RejectedEntry { at: parse_go_time(at)?, reason: &rest[..end] });
+            unread = &rest[end..];
+        }
+
+        let lower = text.to_ascii_lowercase();
+        let after_last = |phrase: &str| Some(&text[lower.rfind(phrase)? + phrase.len()..]);
+        let (ignored, rest) = split_at_phrase(after_last("total ignored: ")?, " out of ")?;
+        Some(IgnoredList {
+            listed,
+            ignored: ignored.parse().ok()?,
+            stream_len: rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()?,
+            stream: after_last("for stream: ")?.trim().trim_end_matches(','),
+        })
     }
-    let lower = text.to_ascii_lowercase();
-    let after_last = |phrase: &str| Some(&text[lower.rfind(phrase)? + phrase.len()..]);
-    let (ignored, rest) = split_at_phrase(after_last("total ignored: ")?, " out of ")?;
-    let ignored: usize = ignored.parse().ok()?;
-    let stream_len: usize = rest.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()?;
-    let name = after_last("for stream: ")?.trim().trim_end_matches(',');
-    let streams = entry::streams(request);
-    let indices = match streams.iter().find(|(head, _)| entry::label_text(head) == name) {
-        Some((_, indices)) => indices,
-        // Loki may have added labels of its own.
-        None if streams.len() == 1 => &streams[0].1,
-        None => return None,
+}
+
+/// Reads the ingester's message. The other streams stay busy, because it hides the distributor's.
+fn from_ignored_list(text: &str, push: &Push<'_>, reply: &HttpResponse) -> Option<Attribution> {
+    let IgnoredList { listed, ignored, stream_len, stream: name } = IgnoredList::parse(text)?;
+    // Loki may have added labels of its own.
+    let stream = match push.streams.len() {
+        1 => 0,
+        _ => {
+            push.streams.iter().position(|stream| push.format.name(stream.header).as_deref() == Some(name))?
+        }
     };
-    // The frame of an event without a time has none, unlike its entry.
-    let times = request.iter_frames().map(|piece| entry::read(piece.body).ok().map(|entry| entry.time()));
-    let times: Vec<Nanos> = times.collect::<Option<_>>()?;
-    let mut results = vec![FrameResult::Busy; times.len()];
-    let mut entries = indices.iter();
-    let mut marked = 0;
-    let mut cutoff = None;
-    let count_matches = indices.len() == stream_len;
+    let mut entries = push.streams[stream].entries.iter();
+    let are_all_valid = entries.len() == stream_len;
+
+    let mut results = vec![FrameResult::Busy; push.len];
+    let (mut marked, mut cutoff) = (0, None);
     for rejected in &listed {
         // The list is in request order, so entries between listed ones were not ignored.
-        for index in entries.by_ref() {
-            if times[*index] == rejected.at {
+        for entry in entries.by_ref() {
+            if entry.time == rejected.at {
                 marked += 1;
-                results[*index] = classify_reason(rejected.reason, reply);
+                results[entry.index] = classify_reason(rejected.reason, reply);
                 break;
             }
-            if count_matches {
-                results[*index] = FrameResult::Stored;
+            if are_all_valid {
+                results[entry.index] = FrameResult::Stored;
             }
         }
         cutoff = oldest_acceptable(rejected.reason).map(|oldest| (oldest, rejected.reason)).or(cutoff);
@@ -123,25 +147,35 @@ fn results_from_ignored_list(
     if marked < listed.len() || marked > ignored {
         return None;
     }
-    // The cutoff never decreases, so subsequent entries older than it were ignored too.
-    let rest: Vec<usize> = entries.copied().collect();
-    for index in &rest {
-        if let Some((oldest, reason)) = cutoff
-            && times[*index] < oldest
-            && marked < ignored
-        {
+
+    // The cutoff never decreases, so later entries before it were ignored too. Within its second, the count decides.
+    let mut rest = Vec::from_iter(entries);
+    if let Some((oldest, reason)) = cutoff {
+        let is_exact = are_all_valid && reply.status.as_u16() == 400;
+        let end = if is_exact { oldest + SECOND } else { oldest };
+        let rejection = classify_reason(reason, reply);
+        rest.shared_sort_by_key(|entry| entry.time);
+        for entry in rest.iter().take_while(|entry| entry.time < end).take(ignored - marked) {
             marked += 1;
-            results[*index] = classify_reason(reason, reply);
+            results[entry.index] = rejection.clone();
         }
     }
-    if marked == ignored && count_matches {
-        for index in rest {
-            if results[index] == FrameResult::Busy {
-                results[index] = FrameResult::Stored;
-            }
+    if marked == ignored && are_all_valid {
+        store_busy(rest.into_iter(), &mut results);
+    }
+
+    Some(Attribution {
+        results,
+        cutoff: cutoff.map(|(time, _)| Cutoff::Behind { stream, time, are_all_valid }),
+    })
+}
+
+fn store_busy<'a>(entries: impl Iterator<Item = &'a PushEntry<'a>>, results: &mut [FrameResult]) {
+    for entry in entries {
+        if results[entry.index] == FrameResult::Busy {
+            results[entry.index] = FrameResult::Stored;
         }
     }
-    Some(results)
 }
 
 /// Maps Loki's reason to the entry's result.
@@ -154,30 +188,105 @@ fn classify_reason(reason: &str, reply: &HttpResponse) -> FrameResult {
     FrameResult::Rejected(Rejection { status: Some(status), reason: reply.quote(reason) })
 }
 
-/// Parses per-entry limits from the response and rejects the entries that exceed them.
-fn results_from_limits(text: &str, request: &Request, reply: &HttpResponse) -> Option<Vec<FrameResult>> {
-    let rejection = || FrameResult::Rejected(Rejection { status: Some(400), reason: reply.quote(text) });
-    let max_line = number_after(text, "", LINE_TOO_LONG);
-    let max_metadata_size = number_after(text, TOO_LARGE, "limit: '");
-    let max_pairs = number_after(text, TOO_MANY, "limit: '");
-    let oldest = split_at_phrase(text, "timestamp too old").and_then(|(_, rest)| oldest_acceptable(rest));
-    let mut results = Vec::with_capacity(request.len());
-    for piece in request.iter_frames() {
-        let entry = entry::read(piece.body).ok()?;
-        let exceeds = max_line.is_some_and(|limit| entry.line.len() > limit)
-            || max_metadata_size.is_some_and(|limit| entry.metadata_size() > limit)
-            || max_pairs.is_some_and(|limit| entry.metadata.len() > limit)
-            || oldest.is_some_and(|oldest| entry.time() < oldest);
-        results.push(if exceeds { rejection() } else { FrameResult::Busy });
+/// A limit of the distributor.
+#[derive(Clone, Copy, PartialEq)]
+enum EntryLimit {
+    Line(usize),
+    MetadataBytes(usize),
+    MetadataPairs(usize),
+    /// The oldest acceptable time, in whole seconds.
+    Oldest(Nanos),
+    /// The time of an entry that is too far ahead, in whole seconds.
+    TooNew(Nanos),
+}
+
+impl EntryLimit {
+    fn parse(message: &str) -> Option<EntryLimit> {
+        let time_after = |phrase| leading_time(split_at_phrase(message, phrase)?.1);
+        split_at_phrase(message, "timestamp too old")
+            .and_then(|(_, rest)| oldest_acceptable(rest))
+            .map(EntryLimit::Oldest)
+            .or_else(|| time_after("timestamp too new: ").map(EntryLimit::TooNew))
+            .or_else(|| number_after(message, "", LINE_TOO_LONG).map(EntryLimit::Line))
+            .or_else(|| number_after(message, TOO_LARGE, "limit: '").map(EntryLimit::MetadataBytes))
+            .or_else(|| number_after(message, TOO_MANY, "limit: '").map(EntryLimit::MetadataPairs))
     }
-    Some(results)
+
+    fn is_exceeded_by(self, entry: &PushEntry<'_>, push: &Push<'_>) -> bool {
+        match self {
+            EntryLimit::Line(limit) => entry.body.len() > limit && push.format.size(entry.body).line > limit,
+            EntryLimit::MetadataBytes(limit) => push.format.size(entry.body).metadata > limit,
+            EntryLimit::MetadataPairs(limit) => push.format.size(entry.body).pairs > limit,
+            EntryLimit::Oldest(limit) => entry.time < limit,
+            EntryLimit::TooNew(limit) => entry.time >= limit,
+        }
+    }
+}
+
+/// Splits `2 errors like: A; 1 errors like: B` into messages with their counts. A single error has no count.
+fn counted_messages(text: &str) -> Vec<(usize, &str)> {
+    let mut parts = text.split(COUNTED);
+    let first = parts.next().unwrap_or_default();
+    let Ok(mut count) = first.parse() else { return vec![(1, text)] };
+
+    let mut messages = Vec::new();
+    for part in parts {
+        let next = part.rsplit_once("; ").and_then(|(message, count)| Some((message, count.parse().ok()?)));
+        let (message, next_count) = next.unwrap_or((part, 1));
+        messages.push((count, message));
+        count = next_count;
+    }
+    messages
+}
+
+/// Reads the distributor's message. The other entries are stored if those over its limits are as many as it has counted.
+fn from_limits(text: &str, push: &Push<'_>, reply: &HttpResponse) -> Attribution {
+    let messages = counted_messages(text);
+    let mut limits: Vec<(EntryLimit, &str)> = Vec::new();
+    for (limit, message) in
+        messages.iter().filter_map(|(_, message)| Some((EntryLimit::parse(message)?, *message)))
+    {
+        let known = limits.iter_mut().find(|(known, _)| discriminant(known) == discriminant(&limit));
+        match (known, limit) {
+            (None, _) => limits.push((limit, message)),
+            (Some((EntryLimit::TooNew(first), _)), EntryLimit::TooNew(time)) => *first = time.min(*first),
+            _ => {}
+        }
+    }
+
+    let mut results = vec![FrameResult::Busy; push.len];
+    let mut unexplained = messages.iter().map(|(count, _)| *count as i128).sum::<i128>();
+    let mut cutoff = None;
+    for (limit, message) in &limits {
+        let rejection = FrameResult::Rejected(Rejection { status: Some(400), reason: reply.quote(message) });
+        for entry in push.entries().filter(|entry| limit.is_exceeded_by(entry, push)) {
+            if results[entry.index] == FrameResult::Busy {
+                results[entry.index] = rejection.clone();
+                unexplained -= 1;
+            }
+        }
+        if let EntryLimit::Oldest(time) = limit {
+            cutoff = Some(Cutoff::TooOld(*time));
+        }
+    }
+
+    // The message may have been cut, or may count a whole stream as one error.
+    let is_complete =
+        !reply.is_truncated && messages.iter().all(|(_, message)| EntryLimit::parse(message).is_some());
+    if is_complete && unexplained == 0 {
+        store_busy(push.entries(), &mut results);
+    }
+    Attribution { results, cutoff }
 }
 
 /// Parses the time, in whole seconds, after `oldest acceptable timestamp is: `.
 fn oldest_acceptable(text: &str) -> Option<Nanos> {
-    let rest = split_at_phrase(text, "oldest acceptable timestamp is: ")?.1;
-    let end = rest.find(|c: char| !(c.is_ascii_alphanumeric() || "-:.+".contains(c))).unwrap_or(rest.len());
-    time::parse_rfc3339(rest[..end].trim_end_matches('.').as_bytes())
+    leading_time(split_at_phrase(text, "oldest acceptable timestamp is: ")?.1)
+}
+
+fn leading_time(text: &str) -> Option<Nanos> {
+    let end = text.find(|c: char| !(c.is_ascii_alphanumeric() || "-:.+".contains(c))).unwrap_or(text.len());
+    time::parse_rfc3339(text[..end].trim_end_matches('.').as_bytes())
 }
 
 /// Parses Go's default time format: `2026-01-27 16:47:30.124550668 +0000 UTC`.
@@ -190,9 +299,11 @@ fn parse_go_time(text: &str) -> Option<Nanos> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::entry;
     use super::*;
     use crate::base::event::EventKey;
     use crate::base::lexer::short_text::PaddedText;
+    use crate::pipeline::sinks::shared::network_sink::Request;
     use crate::pipeline::sinks::shared::{Chunk, Frame};
     use hyper::body::Bytes;
     use reqwest::StatusCode;
@@ -220,6 +331,10 @@ mod tests {
     fn reply(status: u16, body: &str) -> HttpResponse {
         let status = StatusCode::from_u16(status).unwrap();
         HttpResponse { status, body: Bytes::from(body.to_owned()), ..HttpResponse::default() }
+    }
+
+    fn interpret(reply: &HttpResponse, request: &Request, to: &str) -> Result<SinkResponse, RequestError> {
+        super::interpret(reply, &Push::new(request, &entry::LokiFormat), &StreamStates::default(), to)
     }
 
     /// `s`tored, `b`usy or `r`ejected for each entry, or the kind of request error.
@@ -298,7 +413,7 @@ mod tests {
         for (text, means) in [
             (
                 "Max entry size '5' bytes exceeded for stream '{a=\"1\"}' while adding an entry with length '8' bytes",
-                "brb",
+                "srs",
             ),
             (
                 "2 errors like: entry for stream '{a=\"1\"}' has timestamp too old: 2026-01-27T16:45:50Z, oldest acceptable \
@@ -322,7 +437,21 @@ mod tests {
             ("", "refused"),
         ] {
             assert_eq!(read(400, text, &all), means, "{text}");
-            assert_eq!(read(400, &text.to_uppercase(), &all), means, "{text}");
+        }
+
+        let too_new = "entry for stream '{a=\"2\"}' has timestamp too new: 2026-01-27T16:47:31Z";
+        let too_long = "max entry size '5' bytes exceeded for stream '{a=\"1\"}'";
+        for (text, means) in [
+            (format!("1 errors like: {too_new}; 1 errors like: {too_long}"), "srr"),
+            (
+                format!(
+                    "1 errors like: {too_new}; 1 errors like: stream '{{}}' has label name too long: 'a'"
+                ),
+                "bbr",
+            ),
+            (too_long.to_uppercase(), "srs"),
+        ] {
+            assert_eq!(read(400, &text, &all), means, "{text}");
         }
     }
 

@@ -52,9 +52,9 @@ fn events_are_grouped_into_streams_in_order() {
     };
     assert_eq!(
         streams.iter().map(|stream| &stream.labels[..]).collect::<Vec<_>>(),
-        [labels("INFO"), labels("ERROR")]
+        [labels("ERROR"), labels("INFO")]
     );
-    let [info, error] = &streams[..] else { panic!() };
+    let [error, info] = &streams[..] else { panic!() };
     assert_eq!(info.entries.iter().map(|entry| &entry.line[..]).collect::<Vec<_>>(), ["one", "three"]);
     assert_eq!(
         (info.entries[0].time(), info.entries[1].time(), error.entries[0].time()),

@@ -11,7 +11,7 @@ use prost::Message as _;
 
 use crate::base::event::{Event, EventId, Field, NO_TIME, Nanos, RowFlags, Value};
 use crate::base::lexer::short_text::{PaddedText, append_prefix, leading_digits};
-use crate::base::net::otlp::{otlp_name, severity};
+use crate::base::net::otlp::{otlp_name, scope_fields, severity};
 use crate::base::text::event_fields::{CustomFieldWriter, ShortValue};
 use crate::base::text::field_names::{NameId, NameInfo, NameTable};
 use crate::base::text::template::to_utf8;
@@ -36,7 +36,7 @@ const ATTRIBUTES: [Field; 6] = [
 const TRACE_FLAGS: [&str; 2] = ["trace_flags", "traceFlags"];
 
 /// The tags of `LogRecord` and `AnyValue`.
-mod tag {
+pub(super) mod tag {
     pub const TIME: u8 = 0x09;
     pub const SEVERITY_NUMBER: u8 = 0x10;
     pub const SEVERITY_TEXT: u8 = 0x1a;
@@ -63,6 +63,8 @@ enum KeyUse {
     TraceId,
     SpanId,
     TraceFlags,
+    /// A part of the scope, if the event was received with one.
+    Scope,
 }
 
 struct AttributeName {
@@ -76,6 +78,7 @@ impl NameInfo for AttributeName {
             _ if TRACE_ID.contains(&name) => KeyUse::TraceId,
             _ if SPAN_ID.contains(&name) => KeyUse::SpanId,
             _ if TRACE_FLAGS.contains(&name) => KeyUse::TraceFlags,
+            scope_fields::VERSION | scope_fields::ATTRIBUTES | scope_fields::SCHEMA_URL => KeyUse::Scope,
             _ => KeyUse::Attribute,
         };
         AttributeName { padded: PaddedText::new(name.as_bytes()), key_use }
@@ -126,7 +129,8 @@ pub fn write(event: &Event<'_>, id: EventId, original: bool, scratch: &mut Vec<u
         (b"", Some(level)) => write_field(tag::SEVERITY_TEXT, level.as_str().as_bytes(), out),
         (text, _) => write_field(tag::SEVERITY_TEXT, text, out),
     }
-    let mut writer = ValueWriter { scratch, out, lossy: false, trace: TraceContext::default() };
+    let has_scope = row.flags.has(RowFlags::OTLP);
+    let mut writer = ValueWriter { scratch, out, has_scope, lossy: false, trace: TraceContext::default() };
     let body = to_utf8(event_fields::known(event, Field::MESSAGE), writer.scratch);
     writer.lossy = matches!(body, Cow::Owned(_));
     begin_field(tag::BODY, field_len(body.len()), writer.out);
@@ -151,6 +155,8 @@ fn write_time(tag: u8, time: Nanos, out: &mut Vec<u8>) {
 struct ValueWriter<'a> {
     scratch: &'a mut Vec<u8>,
     out: &'a mut Vec<u8>,
+    /// The event was received with a scope, which its frame's header has.
+    has_scope: bool,
     /// Some text was not UTF-8.
     lossy: bool,
     /// The fields that are no attributes.
@@ -159,7 +165,9 @@ struct ValueWriter<'a> {
 
 impl CustomFieldWriter<AttributeName> for ValueWriter<'_> {
     fn write(&mut self, names: &mut NameTable<AttributeName>, name: NameId, value: Value<'_>) {
-        if !self.trace.set(names[name].info.key_use, value, self.scratch) {
+        let key_use = names[name].info.key_use;
+        let is_in_scope = self.has_scope && matches!(key_use, KeyUse::Scope);
+        if !is_in_scope && !self.trace.set(key_use, value, self.scratch) {
             self.write_attribute(names, name, value);
         }
     }

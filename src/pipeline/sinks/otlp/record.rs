@@ -86,12 +86,9 @@ pub fn write_resource(
     });
 }
 
-/// Builds an event's resource. `extra` holds the configured attributes, which take precedence.
-pub fn resource(event: &Event<'_>, extra: &[(String, Template)]) -> Resource {
-    let mut attributes = Vec::with_capacity(8 + extra.len());
-    let deployment = text_of(event, Field::DEPLOYMENT);
-    let container = text_of(event, Field::CONTAINER);
-    let mut value = Vec::new();
+/// The attributes of the setting `resource` that are not empty.
+pub fn configured_attributes(event: &Event<'_>, extra: &[(String, Template)]) -> Vec<KeyValue> {
+    let (mut attributes, mut value) = (Vec::with_capacity(8 + extra.len()), Vec::new());
     for (name, template) in extra {
         value.clear();
         template.write(event, &mut value);
@@ -99,6 +96,14 @@ pub fn resource(event: &Event<'_>, extra: &[(String, Template)]) -> Resource {
             attributes.push(attribute(name.as_str(), text(String::from_utf8_lossy(&value))));
         }
     }
+    attributes
+}
+
+/// Builds an event's resource. `extra` holds the configured attributes, which take precedence.
+pub fn resource(event: &Event<'_>, extra: &[(String, Template)]) -> Resource {
+    let mut attributes = configured_attributes(event, extra);
+    let deployment = text_of(event, Field::DEPLOYMENT);
+    let container = text_of(event, Field::CONTAINER);
     let mut add = |name: &str, value: String| {
         if !value.is_empty() && !attributes.iter().any(|known| known.key == name) {
             attributes.push(attribute(name, text(value)));

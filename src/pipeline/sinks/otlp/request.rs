@@ -1,8 +1,9 @@
 //! Assembles requests by copying encoded frames, and decodes frames for dead letters.
 //!
 //! * A frame's header is the length-prefixed resource followed by the scope; its body is one encoded `LogRecord` or
-//!   `Span`. `ExportLogsServiceRequest` and `ExportTraceServiceRequest` use the same tags for them.
-//! * Records with the same resource and scope are grouped, in arrival order.
+//!   `Span`. `ExportLogsServiceRequest` and `ExportTraceServiceRequest` use the same tags for them. Resource and scope
+//!   may each begin with a `schema_url`, which OTLP has beside them.
+//! * Records with the same resource and scope are grouped, in arrival order. For Loki, the order comes first.
 
 use std::borrow::Cow;
 
@@ -17,6 +18,8 @@ use serde_json::{Map, Value as Json};
 use crate::base::event::field::KNOWN;
 use crate::base::event::{Field, time};
 use crate::base::net::otlp;
+use crate::base::sorting::SharedSort as _;
+use crate::pipeline::sinks::loki::push_streams::Push;
 use crate::pipeline::sinks::shared::network_sink::{Request, RequestFrame};
 use crate::pipeline::sinks::shared::protobuf::{begin_field, field_len, write_field};
 
@@ -38,13 +41,32 @@ pub fn write_scope(name: &[u8], out: &mut Vec<u8>) {
     }
 }
 
+/// A field that neither `Resource` nor `InstrumentationScope` has, so that their decoders skip it.
+const SCHEMA_URL_TAG: u8 = 0x7a;
+
+/// Begins a resource or a scope with its `schema_url`, unless that is empty.
+pub fn write_schema_url(url: &[u8], out: &mut Vec<u8>) {
+    if !url.is_empty() {
+        write_field(SCHEMA_URL_TAG, url, out);
+    }
+}
+
+/// Splits a resource or a scope into its `schema_url` and its message.
+fn split_schema_url(part: &[u8]) -> (&[u8], &[u8]) {
+    let split = |mut rest| {
+        let length = prost::encoding::decode_varint(&mut rest).ok()?;
+        <[u8]>::split_at_checked(rest, usize::try_from(length).ok()?)
+    };
+    part.strip_prefix(&[SCHEMA_URL_TAG]).and_then(split).unwrap_or((&[], part))
+}
+
 /// Appends a message.
 pub fn append(message: &impl prost::Message, out: &mut Vec<u8>) {
     message.encode(out).expect("writing to a Vec cannot fail");
 }
 
 /// Splits a frame header into resource and scope.
-fn split_header(header: &[u8]) -> Option<(&[u8], &[u8])> {
+pub(super) fn split_header(header: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = header.split_first_chunk()?;
     rest.split_at_checked(u32::from_le_bytes(*length) as usize)
 }
@@ -80,24 +102,57 @@ fn group_records(request: &Request) -> Result<Vec<ResourceLogs<'_>>, String> {
     Ok(found)
 }
 
-/// Encodes a request as uncompressed protobuf.
-pub fn protobuf(request: &Request) -> Result<Vec<u8>, String> {
-    let scope_len = |(scope, bodies): &ScopeLogs<'_>| {
-        let records: usize = bodies.iter().map(|body| field_len(body.len())).sum();
-        records + if scope.is_empty() { 0 } else { field_len(scope.len()) }
+/// The records in the order of a push to Loki. Only neighbours share a resource or a scope.
+fn group_neighbours<'a>(request: &'a Request, push: &Push<'_>) -> Result<Vec<ResourceLogs<'a>>, String> {
+    let (frames, mut entries) = (Vec::from_iter(request.iter_frames()), Vec::from_iter(push.entries()));
+    if push.is_wide {
+        entries.shared_sort_by_key(|entry| entry.time);
+    }
+
+    let mut found: Vec<ResourceLogs<'_>> = Vec::new();
+    for frame in entries.into_iter().map(|entry| frames[entry.index]) {
+        let (resource, scope) = split_header(frame.header).ok_or("cannot decode the frame header")?;
+        match found.last_mut().filter(|(last, _)| *last == resource) {
+            None => found.push((resource, vec![(scope, vec![frame.body])])),
+            Some((_, scopes)) => match scopes.last_mut().filter(|(last, _)| *last == scope) {
+                None => scopes.push((scope, vec![frame.body])),
+                Some((_, bodies)) => bodies.push(frame.body),
+            },
+        }
+    }
+    Ok(found)
+}
+
+/// Encodes a request as uncompressed protobuf. `push` is set for Loki.
+pub fn protobuf(request: &Request, push: Option<&Push<'_>>) -> Result<Vec<u8>, String> {
+    let groups = push.map_or_else(|| group_records(request), |push| group_neighbours(request, push))?;
+    let optional_len = |field: &[u8]| if field.is_empty() { 0 } else { field_len(field.len()) };
+    let write_optional = |tag, field: &[u8], out: &mut Vec<u8>| {
+        if !field.is_empty() {
+            write_field(tag, field, out);
+        }
     };
+    let scope_len = |(scope, bodies): &ScopeLogs<'_>| {
+        let (schema_url, scope) = split_schema_url(scope);
+        bodies.iter().map(|body| field_len(body.len())).sum::<usize>()
+            + optional_len(scope)
+            + optional_len(schema_url)
+    };
+
     let mut out = Vec::with_capacity(request.size() + 64);
-    for (resource, scopes) in group_records(request)? {
+    for (resource, scopes) in groups {
+        let (schema_url, resource) = split_schema_url(resource);
         let length: usize = scopes.iter().map(|logs| field_len(scope_len(logs))).sum();
-        begin_field(0x0a, field_len(resource.len()) + length, &mut out);
+        begin_field(0x0a, field_len(resource.len()) + length + optional_len(schema_url), &mut out);
         write_field(0x0a, resource, &mut out);
         for logs @ (scope, bodies) in &scopes {
+            let (schema_url, scope) = split_schema_url(scope);
             begin_field(0x12, scope_len(logs), &mut out);
-            if !scope.is_empty() {
-                write_field(0x0a, scope, &mut out);
-            }
+            write_optional(0x0a, scope, &mut out);
             bodies.iter().for_each(|body| write_field(0x12, body, &mut out));
+            write_optional(0x1a, schema_url, &mut out);
         }
+        write_optional(0x1a, schema_url, &mut out);
     }
     Ok(out)
 }

@@ -29,34 +29,25 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(3600);
 /// Size limit of a decompressed response; gRPC's default.
 const MAX_MESSAGE_BYTES: u64 = 4 << 20;
 
+/// How the gRPC libraries of Go and C, Java and Rust refuse a message for its size.
+const TOO_LARGE: [&str; 4] =
+    ["larger than max", "exceeds maximum size", "message length too large", "exceeded while decompressing"];
+
 /// Interprets the HTTP response to a request of `sent` records. `to` is the display address.
 pub(super) fn from_http(reply: &HttpResponse, sent: usize, to: &str) -> Result<SinkResponse, RequestError> {
-    let content_type =
-        reply.headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    let is_json = content_type.starts_with("application/json");
     if !reply.status.is_success() {
-        // Loki sends protobuf errors without that content type, and stores attributes as structured metadata.
-        let message = match is_json {
-            false => RpcStatus::decode(&reply.body[..]).ok().map(|status| status.message),
-            true => serde_json::from_slice::<serde_json::Value>(&reply.body)
-                .ok()
-                .and_then(|status| Some(status.get("message")?.as_str()?.to_owned())),
-        };
-        let body =
-            message.filter(|message| !message.is_empty()).map_or_else(|| reply.body.clone(), Bytes::from);
-        let is_disallowed = memchr::memmem::find(&body, DISALLOWED.as_bytes()).is_some();
-        let decoded = HttpResponse { body, ..reply.clone() };
-        return match decoded.check(to) {
-            // Every record has attributes, so this is not caused by any one record.
-            Err(RequestError::Rejected { reason, .. }) if is_disallowed => Err(RequestError::Denied {
-                reason: format!(
-                    "{reason}; set `allow_structured_metadata: true` under `limits_config` in Loki, or use the sink `loki`, which does not need it"
-                ),
-            }),
-            checked => checked.map(|()| SinkResponse::AllStored),
-        };
+        return with_plain_message(reply, to)?.check(to).map(|()| SinkResponse::AllStored);
     }
-    if is_json {
+    // Only a partial success has much to say.
+    if reply.is_truncated {
+        let reason =
+            format!("{to} has rejected some records of this request, in an answer that is too long to read");
+        return Ok(SinkResponse::Each {
+            results: vec![FrameResult::Rejected(Rejection::from_reason(reason)); sent],
+            after: None,
+        });
+    }
+    if is_json(reply) {
         // OTLP JSON encodes 64-bit integers as strings, but some servers send numbers.
         let response: serde_json::Value = serde_json::from_slice(&reply.body).unwrap_or_default();
         let partial = &response["partialSuccess"];
@@ -68,6 +59,35 @@ pub(super) fn from_http(reply: &HttpResponse, sent: usize, to: &str) -> Result<S
     }
     // A success status counts as stored even if the body cannot be decoded.
     Ok(from_protobuf(reply, &reply.body, sent, to).unwrap_or(SinkResponse::AllStored))
+}
+
+fn is_json(reply: &HttpResponse) -> bool {
+    reply.headers.get(CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(b"application/json"))
+}
+
+/// An error response with the message of its `Status` as the body. Fails if that asks for a change in Loki's settings.
+pub(super) fn with_plain_message(reply: &HttpResponse, to: &str) -> Result<HttpResponse, RequestError> {
+    // Loki sends protobuf errors without that content type.
+    let message = match is_json(reply) {
+        false => RpcStatus::decode(&reply.body[..]).ok().map(|status| status.message),
+        true => serde_json::from_slice::<serde_json::Value>(&reply.body)
+            .ok()
+            .and_then(|status| Some(status.get("message")?.as_str()?.to_owned())),
+    };
+    let body = message.filter(|message| !message.is_empty()).map_or_else(|| reply.body.clone(), Bytes::from);
+    let decoded = HttpResponse { body, ..reply.clone() };
+
+    // Loki stores attributes as structured metadata. Every record has some, so no one record is the cause.
+    if memchr::memmem::find(&decoded.body, DISALLOWED.as_bytes()).is_some()
+        && let Err(RequestError::Rejected { reason, .. }) = decoded.check(to)
+    {
+        return Err(RequestError::Denied {
+            reason: format!(
+                "{reason}; set `allow_structured_metadata: true` under `limits_config` in Loki, or use the sink `loki`, which does not need it"
+            ),
+        });
+    }
+    Ok(decoded)
 }
 
 /// Decodes an export response; traces and logs use the same layout.
@@ -131,7 +151,7 @@ pub(super) fn from_grpc(
     let message = reply.quote(&percent::decode_lossy(header("grpc-message").unwrap_or_default()));
     let reason = format!("{to} answered {}: {message}", code_name(code));
     Err(match code {
-        8 if message.contains("larger than max") => RequestError::TooLarge { reason },
+        8 | 11 if TOO_LARGE.iter().any(|text| message.contains(text)) => RequestError::TooLarge { reason },
         8 if after.is_none() => RequestError::Denied { reason },
         1 | 4 | 8 | 10 | 11 | 14 | 15 => RequestError::Retryable { reason, after },
         5 | 7 | 12 | 16 => RequestError::Denied { reason },
@@ -326,6 +346,8 @@ mod tests {
             ("8", "", Some(&details[..]), "later Some(7)"),
             ("8", "quota", None, "denied a answered RESOURCE_EXHAUSTED: quota"),
             ("8", "received message larger than max (5 vs. 4)", None, "too large"),
+            ("8", "gRPC message exceeds maximum size 4194304: 5000000", None, "too large"),
+            ("11", "Error, decoded message length too large: found 5 bytes", None, "too large"),
             ("16", "who%20are%0Ayou", None, "denied a answered UNAUTHENTICATED: who are you"),
             ("3", "bad 100%", None, "refused a answered INVALID_ARGUMENT: bad 100%"),
             ("99", "", None, "refused a answered code 99: "),

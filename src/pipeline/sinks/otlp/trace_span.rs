@@ -10,7 +10,7 @@ use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
 use opentelemetry_proto::tonic::trace::v1::{Span, Status};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
-use crate::base::event::{Event, Field, NO_TIME, Nanos, RowFlags, Value};
+use crate::base::event::{Event, Field, NO_TIME, Nanos, RowFlags, Value, span_fields};
 use crate::base::net::otlp::otlp_name;
 use crate::base::text::event_fields;
 use crate::base::text::template::write_value;
@@ -99,7 +99,10 @@ pub fn from_event(event: &Event<'_>) -> Option<Span> {
     // A trace id in the line takes precedence.
     if let Some(trace) = parse_hex(&first_field(&TRACE_ID), 16) {
         span.trace_id = trace;
-        span.parent_span_id = parse_hex(&first_field(&SPAN_ID), 8).unwrap_or_default();
+        // A relay has no span of its own, and names the client's.
+        let parent = |names: &[&str]| parse_hex(&first_field(names), 8);
+        span.parent_span_id =
+            parent(&SPAN_ID).or_else(|| parent(&[span_fields::PARENT_ID])).unwrap_or_default();
         return Some(span);
     }
     let trace = match session.is_empty() {

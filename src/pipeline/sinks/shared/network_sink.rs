@@ -52,6 +52,11 @@ pub trait NetworkSink: Send + Sync {
         Ok(())
     }
 
+    /// The indices of some of a request's frames, if they must be sent before the others, in a request of their own.
+    fn first_part(&self, _request: &Request) -> Option<Vec<usize>> {
+        None
+    }
+
     /// Builds a request body. Retries reuse the body, unless many requests wait.
     fn build_body(&self, request: &Request) -> Result<RequestBody, String>;
 
@@ -359,6 +364,19 @@ impl Request {
             }
         }
         [left, right].map(|parts| self.with_parts(parts))
+    }
+
+    /// Splits the request into the frames at these indices and the others. Both keep their order.
+    pub(crate) fn partition(self, indices: &[usize]) -> [Request; 2] {
+        let mut is_other = vec![true; self.len];
+        indices.iter().for_each(|index| is_other[*index] = false);
+
+        let mut sides = [Vec::new(), Vec::new()];
+        let frames = self.parts.iter().flat_map(|part| (part.from..part.to).map(move |at| (&part.batch, at)));
+        for ((batch, at), is_other) in frames.zip(is_other) {
+            FrameRange::push(&mut sides[usize::from(is_other)], batch, at);
+        }
+        sides.map(|parts| self.with_parts(parts))
     }
 
     /// Splits the frames into runs with the same result. A frame without a result may not have been stored.

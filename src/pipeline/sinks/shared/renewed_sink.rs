@@ -47,6 +47,10 @@ impl RenewedSink {
 
 #[warn(clippy::missing_trait_methods, reason = "a default would hide the sink's own method")]
 impl NetworkSink for RenewedSink {
+    fn first_part(&self, request: &Request) -> Option<Vec<usize>> {
+        self.newest.current().first_part(request)
+    }
+
     fn build_body(&self, request: &Request) -> Result<RequestBody, String> {
         self.newest.current().build_body(request)
     }

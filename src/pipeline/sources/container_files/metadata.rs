@@ -87,6 +87,7 @@ pub(in crate::pipeline::sources) fn container_origin(
         host: None,
         is_one_call: crate::containers::deployment::is_one_call(name.unwrap_or_default(), &labels, None),
         labels,
+        resource: None,
     }
 }
 

@@ -7,7 +7,7 @@
 //! | `deployment` | `service.name` |
 //! | `container` | `container.id`, else `container.name` |
 //! | `template`, `image` | `mcp.template`, `container.image.name` |
-//! | `labels` | All others, such as `host.name`, which in a container is its short id |
+//! | `labels` | All but `service.name`, `container.id` and `mcp.template`, such as `host.name`, which in a container is its short id |
 //!
 //! If the pipeline also reads the resource's container, the origin is that container's, with the resource's labels added.
 
@@ -16,19 +16,18 @@ use std::sync::atomic::Ordering;
 
 use crate::base::event::escape::unescape_into;
 use crate::base::event::json::{self, JsonMember, JsonType};
+use crate::base::event::partition::to_name;
 use crate::base::event::{
-    Batch, Cell, EventId, EventKey, Field, Level, Nanos, ObservedElsewhere, Origin, RecordField, Row,
-    RowFlags, SharedOrigin, Span, StageState, Value, span_fields, template_of, unix_now,
+    Batch, Cell, EventId, EventKey, Field, Level, Nanos, ObservedElsewhere, Origin, ReceivedResource,
+    RecordField, ResourceField, Row, RowFlags, SharedOrigin, Span, StageState, Value, span_fields,
+    template_of, unix_now,
 };
 use crate::base::net::otlp::otlp_name;
 use crate::pipeline::sources::shared::Decoder;
 use crate::pipeline::sources::shared::sender::PartitionOrigins;
 
-/// Maximum number of labels of an origin. OpenTelemetry's SDKs have the same limit for attributes.
-const MAX_LABELS: usize = 128;
-
-/// Maximum size of a resource attribute. Larger ones are ignored, because stages keep origins for a long time.
-const MAX_LABEL_BYTES: usize = 1024;
+/// The built-in fields that stand for attributes of a resource.
+const RESOURCE_FIELDS: [Field; 3] = [Field::DEPLOYMENT, Field::CONTAINER, Field::TEMPLATE];
 
 /// The built-in fields that the sink `otlp` writes as attributes of a log record.
 const EXPORTED: [Field; 5] =
@@ -70,8 +69,9 @@ impl Decoder for OtlpDecoder {
         let text = std::mem::take(&mut batch.text);
         let (buf, mut start) = (text.buf(), 0);
         for end in memchr::memchr_iter(b'\n', buf) {
-            if let Some(attributes) = buf[start..end].strip_prefix(b"{\"resource\":") {
-                *state = self.join(to_origin(attributes));
+            if buf[start..end].starts_with(b"{\"resource\":") {
+                let (origin, received) = to_origin(&buf[start..end]);
+                *state = self.join(origin, received);
             } else {
                 if batch.origins.last().is_none_or(|last| !Arc::ptr_eq(last, &state.origin)) {
                     batch.origins.push(state.origin.clone());
@@ -93,12 +93,18 @@ impl Decoder for OtlpDecoder {
 }
 
 impl OtlpDecoder {
-    fn join(&self, resource: Origin) -> CurrentOrigin {
+    fn join(&self, resource: Origin, mut received: ReceivedResource) -> CurrentOrigin {
         let Some(log) = self.containers.join_resource(&resource, None) else {
-            return CurrentOrigin { origin: SharedOrigin::new(resource), joined: None };
+            return CurrentOrigin {
+                origin: SharedOrigin::new(with_resource(resource, received)),
+                joined: None,
+            };
         };
         let mut container = log.origin.clone();
+        container.labels.retain(|(name, _)| resource.labels.iter().all(|(own, _)| own != name));
+        received.container_labels = container.labels.iter().map(|(name, _)| name.clone()).collect();
         container.labels.extend(resource.labels.iter().cloned());
+        let container = with_resource(container, received);
         // Spans show neither a client's timeouts nor the rounds of a call, so a relay's lines count instead.
         if log.has_call_lines.load(Ordering::Relaxed) || log.observed.is_proxied(unix_now()) {
             let periods = Vec::from_iter(Some(Nanos::MIN..Nanos::MAX));
@@ -128,35 +134,61 @@ fn call_start(batch: &Batch, buf: &[u8]) -> Option<Nanos> {
         .then(|| row.timestamp.saturating_sub((millis * 1e6) as i64).min(batch.read_at))
 }
 
-/// Builds an origin from the JSON object at the start of `attributes`.
-fn to_origin(attributes: &[u8]) -> Origin {
-    let plain = |(start, end): (usize, usize)| {
+/// Reads a resource's line.
+fn to_origin(line: &[u8]) -> (Origin, ReceivedResource) {
+    let plain = |escaped: &[u8]| {
         let mut plain = Vec::new();
-        unescape_into(&attributes[start..end], &mut plain);
+        unescape_into(escaped, &mut plain);
         String::from_utf8_lossy(&plain).into_owned()
     };
-    let (mut origin, mut container_name) = (Origin::default(), None);
-    json::members(attributes, |member| {
+    let (mut origin, mut received) = (Origin::default(), ReceivedResource::default());
+    let (mut attributes, mut sent) = (&line[..0], [None, None, None]);
+    json::members(line, |member| {
         let (start, end) = content(&member);
-        if end - member.key.0 > MAX_LABEL_BYTES || start == end || member.kind == JsonType::Null {
-            return;
-        }
-        let (key, value) = (plain(member.key), plain((start, end)));
-        match key.as_str() {
-            key if key == otlp_name(Field::DEPLOYMENT) => origin.deployment = Some(value),
-            key if key == otlp_name(Field::CONTAINER) => origin.container = Some(value),
-            key if key == otlp_name(Field::TEMPLATE) => origin.template = Some(value),
-            key if key == otlp_name(Field::IMAGE) => origin.image = Some(value),
-            "container.name" => container_name = Some(value),
-            _ if origin.labels.len() < MAX_LABELS => origin.labels.push((key, value)),
-            _ => {}
+        match member.kind {
+            JsonType::String => received.schema_url = plain(&line[start..end]),
+            _ => attributes = &line[start..end],
         }
     });
+
+    json::members(attributes, |member| {
+        let (key, (start, end)) = (plain(&attributes[member.key.0..member.key.1]), content(&member));
+        let is_text = member.kind == JsonType::String;
+        let value = &attributes[start..end];
+        let value = if is_text { plain(value) } else { String::from_utf8_lossy(value).into_owned() };
+        let field = RESOURCE_FIELDS.iter().position(|field| key == otlp_name(*field));
+        match field.filter(|_| !value.is_empty() && member.kind != JsonType::Null) {
+            Some(at) => sent[at] = Some(value),
+            None => {
+                received.typed_labels.extend((!is_text).then(|| key.clone()));
+                origin.labels.push((key, value));
+            }
+        }
+    });
+
+    let label =
+        |name: &str| origin.labels.iter().find(|(key, _)| key == name).map(|(_, value)| to_name(value));
+    let [deployment, container, template] = sent.each_ref().map(|value| value.as_ref().map(to_name));
+    origin.image = label(otlp_name(Field::IMAGE));
+    origin.container = container.or_else(|| label("container.name"));
     // OpenTelemetry's default.
-    let deployment = origin.deployment.get_or_insert_with(|| "unknown_service".to_owned());
-    origin.template = origin.template.or_else(|| template_of(deployment).map(str::to_owned));
-    origin.container = origin.container.or(container_name);
-    origin
+    let deployment = origin.deployment.insert(deployment.unwrap_or_else(|| "unknown_service".to_owned()));
+    origin.template = template.or_else(|| template_of(deployment).map(str::to_owned));
+
+    let to_field =
+        |(field, sent)| ResourceField { name: otlp_name(field), field, sent, initial: String::new() };
+    received.fields = RESOURCE_FIELDS.into_iter().zip(sent).map(to_field).collect();
+    (origin, received)
+}
+
+/// Completes an origin with its resource, which notes the values that the fields start with.
+fn with_resource(origin: Origin, mut received: ReceivedResource) -> Origin {
+    for (field, value) in
+        received.fields.iter_mut().zip([&origin.deployment, &origin.container, &origin.template])
+    {
+        field.initial = value.clone().unwrap_or_default();
+    }
+    Origin { resource: Some(Arc::new(received)), ..origin }
 }
 
 /// Adds the row for the line at `start`, with the batch's last origin.
@@ -196,7 +228,7 @@ fn push_event(batch: &mut Batch, buf: &[u8], start: usize, seq: u64) {
                 batch.set(at, Field::EVENT_KIND, Cell::Text(span));
             }
             b"message" if member.kind != JsonType::Null => (row.raw, row.message) = (span, span),
-            b"fields" => push_fields(batch, text, start + from),
+            b"fields" | b"scope" => push_fields(batch, text, start + from),
             _ => {}
         }
     });

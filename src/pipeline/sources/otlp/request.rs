@@ -1,8 +1,8 @@
 //! Converts an export request to the lines that [`decoder`](super::decoder) reads.
 //!
 //! * A request is converted entirely or not at all.
-//! * A line is a JSON object. `{"resource":{…}}` holds the attributes of the resource of the lines after it; any other
-//!   line is a log record or a span.
+//! * A line is a JSON object. `{"resource":{…}}` holds the attributes of the resource of the lines after it, and its `schema_url`;
+//!   any other line is a log record or a span.
 //! * A span's event id hashes its trace and span id. A log record has no id of its own, so its event id hashes its
 //!   resource, its content and its index in the request. A repeated request therefore has the same ids.
 
@@ -15,11 +15,15 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_128, xxh3_128_with_seed};
 use super::wire::{FieldName, RequestError, WireValue};
 use crate::base::event::escape::escape_into;
 use crate::base::event::{EventId, Level, span_fields};
-use crate::base::net::otlp::{self, Signal};
+use crate::base::net::otlp::{self, Signal, scope_fields};
 use crate::pipeline::sources::shared::receiver::BodyLines;
 
 /// Maximum nesting of lists and maps in a value.
 const MAX_DEPTH: usize = 24;
+
+/// The limits of a resource, which stages keep for a long time.
+const MAX_RESOURCE_ATTRIBUTES: usize = 1024;
+const MAX_RESOURCE_BYTES: usize = 128 << 10;
 
 /// The names of `SpanKind` and `StatusCode`, by number.
 const SPAN_KINDS: [&str; 6] = ["", "internal", "server", "client", "producer", "consumer"];
@@ -28,7 +32,7 @@ const STATUS_CODES: [&str; 3] = ["", "ok", "error"];
 /// The bit of a span's flags that marks its parent as a span of another process.
 const PARENT_IS_REMOTE: i64 = 0x200;
 
-/// Converts a request to at most `limit` bytes of lines. Metrics yield none.
+/// Converts a request to at most `limit` bytes of lines.
 pub(super) fn to_lines(
     request: WireValue<'_>,
     signal: Signal,
@@ -37,35 +41,52 @@ pub(super) fn to_lines(
     let [resources, scopes, records] = match signal {
         Signal::Logs => ["resourceLogs", "scopeLogs", "logRecords"],
         Signal::Traces => ["resourceSpans", "scopeSpans", "spans"],
-        Signal::Metrics => return request.fields([]).map(|[]| BodyLines::default()),
     };
     let mut writer = LineWriter { out: Vec::new(), limit };
     let mut count = 0;
     request.for_each((1, resources), |group| {
         let start = writer.out.len();
-        writer.resource(group.fields([(1, "resource")])?[0])?;
+        let [resource, schema_url] = group.fields([(1, "resource"), (3, "schemaUrl")])?;
+        writer.resource(resource, &schema_url.text()?)?;
         let resource_hash = xxh3_64(&writer.out[start..]);
         group.for_each((2, scopes), |scoped| {
-            let [scope] = scoped.fields([(1, "scope")])?;
+            let [scope, schema_url] = scoped.fields([(1, "scope"), (3, "schemaUrl")])?;
             let logger = scope.fields([(1, "name")])?[0].text()?;
+            let details = scope_details(scope, &schema_url.text()?)?;
             scoped.for_each((2, records), |record| {
                 let start = writer.out.len();
                 writer.out.push(b'{');
                 writer.text("logger", &logger);
                 let id = match signal {
                     Signal::Traces => writer.span(record)?,
-                    _ => writer.log_record(record).map(|()| None)?,
+                    Signal::Logs => writer.log_record(record).map(|()| None)?,
                 };
                 let by_content =
                     || xxh3_128_with_seed(&writer.out[start..], resource_hash.wrapping_add(count));
                 let id = EventId(id.unwrap_or_else(by_content));
                 writer.text("id", id.to_string().as_bytes());
+                writer.out.extend_from_slice(&details);
                 count += 1;
                 writer.end_line()
             })
         })
     })?;
     Ok(BodyLines { text: writer.out, count, not_json: 0 })
+}
+
+/// The member `,"scope":{…}` with the [`scope_fields`], or nothing.
+fn scope_details(scope: WireValue<'_>, schema_url: &[u8]) -> Result<Vec<u8>, RequestError> {
+    let mut writer = LineWriter { out: Vec::new(), limit: MAX_RESOURCE_BYTES };
+    writer.open("scope", b'{');
+    writer.text(scope_fields::VERSION, &scope.fields([(2, "version")])?[0].text()?);
+    writer.text(scope_fields::SCHEMA_URL, schema_url);
+
+    let before = writer.out.len();
+    writer.open(scope_fields::ATTRIBUTES, b'{');
+    writer.attributes(scope, (3, "attributes"), MAX_DEPTH)?;
+    writer.close_or_remove(before, b'}');
+    writer.close_or_remove(0, b'}');
+    writer.check_size().map(|()| writer.out)
 }
 
 /// Appends JSON to the lines of a request.
@@ -75,10 +96,20 @@ struct LineWriter {
 }
 
 impl LineWriter {
-    fn resource(&mut self, resource: WireValue<'_>) -> Result<(), RequestError> {
+    fn resource(&mut self, resource: WireValue<'_>, schema_url: &[u8]) -> Result<(), RequestError> {
+        let (start, mut count) = (self.out.len(), 0);
         self.out.extend_from_slice(b"{\"resource\":{");
         self.attributes(resource, (1, "attributes"), MAX_DEPTH)?;
         self.out.push(b'}');
+        self.text("schema_url", schema_url);
+
+        resource.for_each((1, "attributes"), |_| {
+            count += 1;
+            Ok(())
+        })?;
+        if count > MAX_RESOURCE_ATTRIBUTES || self.out.len() - start > MAX_RESOURCE_BYTES {
+            return Err(resource.malformed("a resource of at most 1,024 attributes and 128 KiB"));
+        }
         self.end_line()
     }
 
@@ -170,11 +201,16 @@ impl LineWriter {
             self.out.push(b'}');
             self.check_size()
         })?;
-        match self.out.last() {
-            Some(b'[') => self.out.truncate(before),
-            _ => self.out.push(b']'),
-        }
+        self.close_or_remove(before, b']');
         Ok(())
+    }
+
+    /// Ends the open object or list, or removes its member from `start` on if it is empty.
+    fn close_or_remove(&mut self, start: usize, bracket: u8) {
+        match self.out.last() {
+            Some(b'[' | b'{') => self.out.truncate(start),
+            _ => self.out.push(bracket),
+        }
     }
 
     /// Writes a message's list of `KeyValue` as members of the open object.

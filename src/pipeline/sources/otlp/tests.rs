@@ -129,7 +129,7 @@ fn resource_is_the_origin_in_later_batches_too() {
     let names: Vec<_> = origins.iter().flat_map(|origin| &origin.deployment).collect();
     assert_eq!(names, ["shop", "shop", "stock", "stock"]);
     assert_eq!(origins[1].container.as_deref(), Some("c0ffee"));
-    assert_eq!(origins[1].labels, [("host.name".to_owned(), "h".to_owned())]);
+    assert_eq!(origins[1].labels, [("host.name".to_owned(), "h".to_owned()), ("long".to_owned(), long)]);
     let ids: std::collections::BTreeSet<_> =
         rows().map(|(batch, row)| crate::base::event::EventId::from_row(batch, row)).collect();
     assert_eq!(ids.len(), 4, "equal records have different ids");

@@ -116,7 +116,8 @@ fn error_class(span: &SpanView<'_>) -> Option<ErrorClass> {
     if let Some(class) = ErrorClass::parse(kind.as_bytes()) {
         return Some(class);
     }
-    let status_code = (span.attribute)(&["rpc.response.status_code", "rpc.jsonrpc.error_code"]);
+    let status_code =
+        (span.attribute)(&["rpc.status_code", "rpc.response.status_code", "rpc.jsonrpc.error_code"]);
     // JSON-RPC's predefined codes are negative, unlike those of HTTP and gRPC.
     let code =
         [&status_code, &kind].into_iter().find_map(|code| code.parse::<i64>().ok()).filter(|code| *code < 0);

@@ -285,6 +285,13 @@ fn both_halves_of_a_line_wrapped_secret_are_masked() {
 }
 
 #[test]
+fn a_package_version_is_no_address() {
+    let rules = SecretPatterns::new(AddressKinds::new(true, false), Vec::new(), &[]);
+    let masked = crate::base::masking::mask_with(&rules, "sdk@1.0.0-beta.rc by a@163.com, b@10.0.0.1.nip.io");
+    assert_eq!(masked, "sdk@1.0.0-beta.rc by *********, *****************");
+}
+
+#[test]
 fn email_patterns_and_names_are_masked_if_configured() {
     let stage = redact(
         json!({"email": true, "patterns": ["CUST-[0-9]+", "order (?P<secret>\\d+)"], "names": ["X-Session"]}),

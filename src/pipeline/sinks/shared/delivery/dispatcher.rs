@@ -381,7 +381,12 @@ impl<'a> Dispatcher<'a> {
         if !self.has_free_slot() {
             return None;
         }
-        let (request, role) = self.take_canary(now).or_else(|| self.take_due(demand, now))?;
+        let (mut request, role) = self.take_canary(now).or_else(|| self.take_due(demand, now))?;
+        if let Some(indices) = self.sink.first_part(&request) {
+            let rest;
+            [request, rest] = request.partition(&indices);
+            self.retries.insert(if let Role::Canary(at) = role { at } else { 0 }, rest);
+        }
         Some(self.start(request, role, now))
     }
 

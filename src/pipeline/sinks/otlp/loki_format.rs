@@ -1,0 +1,63 @@
+//! How Loki makes streams and entries of log records (`pkg/loghttp/push/otlp.go`).
+//!
+//! Its settings choose the attributes of a resource that become labels. So each resource may be a stream of its own, or share
+//! one with the others of its service.
+
+use opentelemetry_proto::tonic::common::v1::any_value::Value as Any;
+use opentelemetry_proto::tonic::logs::v1::LogRecord;
+use opentelemetry_proto::tonic::resource::v1::Resource;
+use prost::Message as _;
+use reqwest::Url;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::log_record::tag;
+use super::request::split_header;
+use crate::base::event::{Field, Nanos};
+use crate::base::net::otlp::otlp_name;
+use crate::pipeline::sinks::loki::push_streams::{EntryFormat, EntrySize};
+
+/// Whether an address has the path at which Loki and Grafana Cloud receive logs.
+pub(super) fn is_loki(url: &Url) -> bool {
+    url.path().trim_end_matches('/').ends_with("/otlp/v1/logs")
+}
+
+/// The frames of the sink `otlp`.
+pub(super) struct LokiFormat;
+
+impl EntryFormat for LokiFormat {
+    fn stream<'a>(&self, header: &'a [u8]) -> &'a [u8] {
+        split_header(header).map_or(header, |(resource, _)| resource)
+    }
+
+    fn family(&self, stream: &[u8]) -> u64 {
+        let attributes = Resource::decode(stream).unwrap_or_default().attributes;
+        let service = attributes.iter().find(|pair| pair.key == otlp_name(Field::DEPLOYMENT));
+        service.map_or(0, |pair| xxh3_64(&pair.encode_to_vec()))
+    }
+
+    fn name(&self, _stream: &[u8]) -> Option<String> {
+        None
+    }
+
+    /// A record begins with its own time, and ends with that of its observation.
+    fn time(&self, body: &[u8]) -> Nanos {
+        match (body.first_chunk::<9>(), body.last_chunk::<9>()) {
+            (Some([tag::TIME, time @ ..]), _) | (_, Some([tag::OBSERVED_TIME, time @ ..])) => {
+                Nanos::from_le_bytes(*time)
+            }
+            _ => 0,
+        }
+    }
+
+    fn size(&self, body: &[u8]) -> EntrySize {
+        let record = LogRecord::decode(body).unwrap_or_default();
+        let text_len =
+            |value: Option<&Any>| if let Some(Any::StringValue(text)) = value { text.len() } else { 0 };
+        let values = record.attributes.iter().filter_map(|pair| pair.value.as_ref());
+        EntrySize {
+            line: text_len(record.body.as_ref().and_then(|body| body.value.as_ref())),
+            pairs: record.attributes.len(),
+            metadata: values.map(|value| text_len(value.value.as_ref())).sum(),
+        }
+    }
+}
