@@ -769,3 +769,87 @@ fn bulk_requests_carry_the_parameters_also_after_an_import() {
     }
     assert_eq!(web.requests().iter().filter(|request| request.path.starts_with("/_bulk")).count(), 2);
 }
+
+/// The documents of one input, and the warnings of the run.
+fn documents(input: &str, processors: &str, log: &str) -> (Vec<Value>, Vec<String>) {
+    let config = format!(
+        "name: own\nfilebeat.inputs: [{{ type: log, paths: [app.log], {input} }}]\nprocessors: [{processors}]\noutput.console:"
+    );
+    let done = run(&setup(&config, log), "filebeat.yml").args(["--once"]).output().assert_code(0);
+    (done.json(), done.stderr.lines().filter(|line| line.contains("WARN")).map(str::to_owned).collect())
+}
+
+/// The truth is `Create` in libbeat's `publisher/processing/default.go`, and `WriteJSONKeys`.
+#[test]
+fn a_line_keeps_its_agent_and_host_where_filebeat_keeps_them() {
+    const LOG: &str = r#"{"timestamp":"x","agent":{"name":"web-1","ip":"::1"},"host":{"name":"db-1","os":"bsd"}}
+{"agent":{"name":"noisy"},"host":{"name":"noisy"}}
+{"n":1}
+"#;
+    let decode = |overwrites| {
+        format!("decode_json_fields: {{ fields: [message], target: '', overwrite_keys: {overwrites} }}")
+    };
+    for (input, processors, keeps_own) in [
+        ("json.keys_under_root: true".to_owned(), String::new(), true),
+        (format!("processors: [{}]", decode(false)), String::new(), true),
+        (String::new(), format!("{},", decode(true)), true),
+        (String::new(), format!("{},", decode(false)), false),
+    ] {
+        for field in ["agent.name", "host.name"] {
+            let (found, warnings) =
+                documents(&input, &format!("{processors} drop_event.when.equals.{field}: noisy"), LOG);
+            let names =
+                Value::from_iter(found.iter().map(|one| json!([one["agent"]["name"], one["host"]["name"]])));
+            let expected = if keeps_own {
+                json!([["web-1", "db-1"], ["own", "own"]])
+            } else {
+                json!(vec![["own", "own"]; 3])
+            };
+            assert_eq!((names, warnings), (expected, Vec::new()), "{input} {processors}");
+            assert_eq!(
+                [&found[0]["agent"]["type"], &found[0]["agent"]["ip"], &found[0]["host"]["os"]],
+                ["filebeat", "::1", "bsd"]
+            );
+            assert_eq!(found[0]["record"].is_null(), keeps_own, "{}", found[0]);
+        }
+    }
+
+    let (found, _) = documents("", &decode(true), "{\"agent\":\"curl\",\"host\":\"shop\"}\n");
+    assert_eq!([&found[0]["agent"], &found[0]["host"]], ["curl", "shop"]);
+
+    let (found, _) =
+        documents("json.keys_under_root: true", "drop_fields.fields: [host.name, agent.name]", LOG);
+    assert_eq!(found[0]["host"], json!({ "os": "bsd" }));
+    assert!(!found[0].to_string().contains("web-1"), "{}", found[0]);
+}
+
+#[test]
+fn rename_and_copy_fields_overwrite_nothing() {
+    let log = "{\"a\":1,\"b\":2,\"c\":3}\n{\"a\":1,\"c\":3}\n";
+    let pairs = "fields: [{ from: c, to: d }, { from: a, to: b }]";
+    let error = |verb| json!({ "message": format!("failed to {verb} fields in processor: target field b already exists, drop or rename this field first") });
+    for (processor, expected) in [
+        (
+            format!("rename: {{ {pairs} }}"),
+            json!([{ "a": 1, "b": 2, "c": 3, "error": error("rename") }, { "b": 1, "d": 3 }]),
+        ),
+        (
+            format!("rename: {{ {pairs}, fail_on_error: false }}"),
+            json!([{ "a": 1, "b": 2, "d": 3 }, { "b": 1, "d": 3 }]),
+        ),
+        (
+            format!("copy_fields: {{ {pairs} }}"),
+            json!([{ "a": 1, "b": 2, "c": 3, "error": error("copy") }, { "a": 1, "b": 1, "c": 3, "d": 3 }]),
+        ),
+        (
+            "rename.fields: [{ from: c, to: e }, { from: a, to: c }]".to_owned(),
+            json!([{ "b": 2, "c": 1, "e": 3 }, { "c": 1, "e": 3 }]),
+        ),
+    ] {
+        assert_eq!(
+            events(&format!("json.keys_under_root: true, processors: [{processor}]"), log),
+            expected,
+            "{processor}"
+        );
+    }
+}

@@ -177,8 +177,7 @@ impl Plan {
         options: &CheckOptions<'_>,
     ) -> CheckedPipeline {
         let root = flags.to_tree(pipeline);
-        let context =
-            BuildContext { files: flags.into_files(), secrets: Secrets::default(), diags: Diags::default() };
+        let context = BuildContext { files: flags.into_files(), ..BuildContext::default() };
         context.build(Some(root), dir, name.to_owned(), None, options)
     }
 
@@ -210,6 +209,8 @@ struct BuildContext {
     files: SourceFiles,
     secrets: Secrets,
     diags: Diags,
+    /// The stages come from a Filebeat configuration.
+    is_translated: bool,
 }
 
 impl BuildContext {
@@ -231,6 +232,7 @@ impl BuildContext {
         document: &PipelineText,
         variables: VariableLookup<'_>,
     ) -> Option<Node> {
+        self.is_translated = true;
         FilebeatReader { dir: &document.folder, variables, files: &mut self.files, diags: &mut self.diags }
             .translate(root)
     }
@@ -244,7 +246,7 @@ impl BuildContext {
         file: Option<&Path>,
         options: &CheckOptions<'_>,
     ) -> CheckedPipeline {
-        let BuildContext { mut files, mut secrets, mut diags } = self;
+        let BuildContext { mut files, mut secrets, mut diags, is_translated } = self;
         let kinds = kinds();
         let mut shape = PipelineFile::default();
         if let Some(root) = root {
@@ -299,7 +301,7 @@ impl BuildContext {
             false => pushdown::PushdownPlan::default(),
         };
         explain.fill(&plan, &builder.inputs, pushdown, &secrets);
-        plan.watch.locate(&files);
+        plan.watch.locate(&files, is_translated);
         let report = Report::new(files, diags, secrets);
         CheckedPipeline {
             plan: (!report.has_errors()).then_some(plan),

@@ -70,6 +70,9 @@ pub struct EnrichSettings {
     /// The hostname of the machine that runs mcpp, as `host`.
     #[serde(default)]
     host: bool,
+    /// The name of another field for that hostname, such as `host.name`.
+    #[serde(default)]
+    host_into: Option<String>,
     /// The path of the file that the event was read from, as `log.file.path`. A container read through the API has
     /// none.
     #[serde(default)]
@@ -114,9 +117,11 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
             },
         }
     }
-    for (key, name, contents) in
-        [("labels_into", &config.labels_into, "labels"), ("pod_into", &config.pod_into, "pod")]
-    {
+    for (key, name, contents) in [
+        ("labels_into", &config.labels_into, "labels"),
+        ("pod_into", &config.pod_into, "pod"),
+        ("host_into", &config.host_into, "hostname"),
+    ] {
         if let Some(name) =
             name.as_ref().filter(|name| name.is_empty() || Field::named(name).known().is_some())
         {
@@ -129,8 +134,10 @@ fn build(settings: &Settings<'_>, diags: &mut Diags) -> Option<Stage> {
             );
         }
     }
-    if config.host {
-        constants.push((Field::HOST, Constant::Text(host.into())));
+    for field in
+        config.host.then_some(Field::HOST).into_iter().chain(config.host_into.as_deref().map(Field::named))
+    {
+        constants.push((field, Constant::Text(host.as_str().into())));
     }
     let table = match &config.lookup {
         Some(lookup) => Some(LookupTable::read(lookup, settings, diags)?),

@@ -24,7 +24,7 @@ use probe::{Need, Probe};
 pub use step::Steps;
 use step::{Step, StepState};
 pub use step_list::StepList;
-use warning::Wording;
+use warning::{Author, Wording};
 
 use crate::base::config::diagnostic::Severity;
 use crate::base::config::report::Report;
@@ -56,6 +56,8 @@ pub struct StepWatch {
     asked: Option<Steps>,
     /// The files that the steps' places refer to.
     files: Option<Arc<SourceFiles>>,
+    /// The files have Filebeat's processors, and the user has never seen the stages.
+    is_translated: bool,
     /// A stage masks or removes values, so examples show only their form.
     hides_values: bool,
     /// An expression reads the level, which `parse` may not find in a log.
@@ -96,7 +98,8 @@ impl StepWatch {
     }
 
     /// Lets the warnings name their places in these files.
-    pub fn locate(&mut self, files: &SourceFiles) {
+    pub fn locate(&mut self, files: &SourceFiles, is_translated: bool) {
+        self.is_translated = is_translated;
         self.files = (!self.steps.is_empty()).then(|| Arc::new(files.clone()));
     }
 
@@ -207,8 +210,29 @@ impl StepWatch {
         steps.filter_map(|step| self.describe(step, Moment::End)).collect()
     }
 
+    /// Whether a step is about what the user has written. A translation also reads fields of its own.
+    fn is_written(&self, step: &Step) -> bool {
+        let text =
+            self.files.as_ref().and_then(|files| files.file_at(step.offset)).map_or("", |file| &file.text);
+        let has = |name: &str| text.contains(name.trim_start_matches("record."));
+        match &step.probe {
+            Probe::Field { path, need, .. } => *need == Need::Required && has(path.own_name()),
+            Probe::Comparison { inputs, .. } | Probe::Computation { inputs, .. } => {
+                inputs.iter().all(|field| field.known().is_some() || has(field.name()))
+            }
+            Probe::Namesake { .. } | Probe::OwnId => false,
+            Probe::Effect { .. } | Probe::Reported => true,
+        }
+    }
+
     fn describe(&self, step: &Step, moment: Moment) -> Option<String> {
-        let wording = Wording { is_for_command: self.asked.is_some(), hides_values: self.hides_values };
+        let author = match self.is_translated {
+            _ if self.asked.is_some() => Author::Command,
+            true if !self.is_written(step) => return None,
+            true => Author::Filebeat,
+            false => Author::Pipeline,
+        };
+        let wording = Wording { author, hides_values: self.hides_values };
         // A name may be a variable's value, and other parts come from the log.
         let text = blank_controls(&secret_masking::mask(&wording.describe(step, moment)?));
         Some(match self.files.as_ref().and_then(|files| files.file_at(step.offset)) {

@@ -4,7 +4,7 @@ use crate::base::config::document::NodeValue;
 use crate::base::config::suggest;
 use crate::base::event::Field;
 
-use super::fields::{FieldSet, reference};
+use super::fields::{FieldSet, is_added_late, reference};
 use super::patterns::regex_from_go;
 use super::setting::Setting;
 use super::tree::quote;
@@ -117,6 +117,21 @@ fn has_field(name: &Setting, fields: &FieldSet) -> Predicate {
         nested => nested.iter().map(|name| reference(&fields.mcpp_name(name))).collect(),
     };
     Predicate::any(values.iter().map(|value| Predicate::Expression(format!("exists({value})"))))
+}
+
+/// Whether an event has a field in Filebeat at this point.
+pub(super) fn is_taken(name: &str, fields: &FieldSet) -> Predicate {
+    let is_pending = |name: &str| fields.is_in_input && fields.metadata.contains(name) && is_added_late(name);
+    let exists = |name: &String| match name.as_str() {
+        "@timestamp" => Predicate::Constant(true),
+        "message" => Predicate::Expression("message != \"\"".into()),
+        _ if is_pending(name) && !fields.is_open => Predicate::Constant(false),
+        _ if fields.names.contains(name) && !is_pending(name) => {
+            Predicate::Expression(format!("exists({})", reference(&fields.mcpp_name(name))))
+        }
+        _ => Predicate::Expression(format!("exists({})", reference(&format!("record.{name}")))),
+    };
+    Predicate::any(fields.subtree(name).iter().map(exists))
 }
 
 fn compare(kind: &str, name: &str, value: &Setting, fields: &FieldSet) -> Predicate {

@@ -13,12 +13,11 @@ use crate::pipeline::sinks::shared::beats;
 use super::setting::Setting;
 use super::tree::quote;
 
-/// Filebeat's names of built-in fields.
-const BUILT_IN: [(&str, &str); 8] = [
+/// Filebeat's names of built-in fields. `host.name` is none of them, because a line may have an object `host`.
+const BUILT_IN: [(&str, &str); 7] = [
     ("@timestamp", "timestamp"),
     ("message", "message"),
     ("stream", "stream"),
-    ("host.name", "host"),
     ("container.id", "container"),
     ("container.name", "deployment"),
     ("container.image.name", "image"),
@@ -39,6 +38,10 @@ pub(super) const DECODED_MESSAGE: &str = "record.message";
 #[derive(Clone, Default)]
 pub(super) struct FieldSet {
     pub names: BTreeSet<String>,
+    /// Those of the names that an input adds before it decodes a line.
+    pub metadata: BTreeSet<String>,
+    /// An input's own stages are being translated. Filebeat adds [`is_added_late`] fields only after them.
+    pub is_in_input: bool,
     /// Decoded JSON may have added any other field.
     pub is_open: bool,
     /// Some JSON was decoded, at the top level or into a field.
@@ -58,7 +61,8 @@ impl FieldSet {
 
     /// Exactly these fields.
     pub fn only(&self, names: BTreeSet<String>) -> FieldSet {
-        FieldSet { names, expands_keys: self.expands_keys, ..FieldSet::default() }
+        let FieldSet { metadata, is_in_input, expands_keys, .. } = self.clone();
+        FieldSet { names, metadata, is_in_input, expands_keys, ..FieldSet::default() }
     }
 
     /// Adds a field and returns its name in mcpp.
@@ -69,6 +73,7 @@ impl FieldSet {
 
     pub fn merge(&mut self, other: FieldSet) {
         self.names.extend(other.names);
+        self.metadata.extend(other.metadata);
         self.is_open |= other.is_open;
         self.has_json |= other.has_json;
         self.expands_keys |= other.expands_keys;
@@ -155,8 +160,11 @@ impl FieldSet {
             return self.read(&own, setting);
         }
         let name = match name {
-            "agent.version" => return Some(quote(beats::VERSION)),
+            "agent.version" if !self.is_open => return Some(quote(beats::VERSION)),
             _ if self.is_known(name) => name,
+            "host.hostname" if self.is_open && self.is_known("host.name") => {
+                return Some("(record.host.hostname ?? host.name)".to_owned());
+            }
             "beat.version" | "@metadata.version" => return Some(quote(beats::VERSION)),
             "@metadata.beat" => return Some(quote(beats::DEFAULT_BEAT)),
             "host.hostname" | "agent.hostname" | "beat.hostname" | "beat.name" => "host.name",
@@ -169,8 +177,12 @@ impl FieldSet {
             return Some(format!("({})", all.join(" ?? ")));
         }
         let shown = name.escape_debug();
-        if !self.is_known(name) && (self.is_strict || UNAVAILABLE.iter().any(|start| name.starts_with(start)))
-        {
+        // Filebeat has no other members of these than a line's, unless `add_host_metadata` has added them.
+        let is_decoded = self.is_open
+            && (name.starts_with("agent.")
+                || name.starts_with("host.") && !self.names.contains("host.hostname"));
+        let is_unavailable = !is_decoded && UNAVAILABLE.iter().any(|start| name.starts_with(start));
+        if !self.is_known(name) && (self.is_strict || is_unavailable) {
             setting.error(
                 &format!("mcpp does not provide `{shown}` here"),
                 "use a field listed in docs/reference/migrate.md",
@@ -183,6 +195,11 @@ impl FieldSet {
         }
         None
     }
+}
+
+/// Whether Filebeat adds a field after an input's processors, and only to an event that lacks it.
+pub(super) fn is_added_late(name: &str) -> bool {
+    name.starts_with("agent.") || matches!(name, "host.name" | "ecs.version")
 }
 
 /// The field of a container that holds a field below `kubernetes`.

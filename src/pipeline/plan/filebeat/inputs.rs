@@ -9,6 +9,7 @@ use crate::base::lexer::encoding::TextEncoding;
 use crate::pipeline::sources::container_files::is_docker_path;
 
 use super::condition::Predicate;
+use super::fields::is_added_late;
 use super::line_options::{LineOptions, LineSource};
 use super::modules::Fileset;
 use super::patterns::{glob_from_regex, regex_from_go, split_container_values};
@@ -25,6 +26,9 @@ pub(super) const INPUT_FIELD: &str = "@metadata.input";
 
 /// The version of the Elastic Common Schema that Filebeat 8 and 9 state.
 const ECS_VERSION: &str = "8.0.0";
+
+/// What Filebeat adds to every event before the input's processors.
+const METADATA: [&str; 3] = ["input.type", "log.file.path", "log.offset"];
 
 /// The fields of `enrich: { agent: true }`.
 const AGENT_FIELDS: [&str; 6] =
@@ -161,6 +165,7 @@ impl<'a> FilebeatInput<'a> {
         if matches!(self.kind, "container_files" | "docker") || self.finds_docker_metadata(root) {
             out.fields.names.extend(["container.id", "container.name"].map(str::to_owned));
         }
+        out.fields.is_in_input = true;
         self.lines.translate(&mut out);
         system_inputs::rename_fields(self.kind, &mut out);
         self.add_metadata(root, &mut out);
@@ -355,9 +360,8 @@ impl<'a> FilebeatInput<'a> {
         let constants = constants.chain(self.fileset.iter().flat_map(Fileset::fields));
         let mut settings =
             vec![("fields", map(constants.map(|(name, value)| (out.fields.add(name), value))))];
-        let options: [(&str, &[&str], bool); 5] = [
+        let options: [(&str, &[&str], bool); 4] = [
             ("agent", &AGENT_FIELDS, true),
-            ("host", &["host.name"], root.get("name").is_none()),
             ("path", &["log.file.path"], self.reads_files()),
             ("offset", &["log.offset"], self.reads_files()),
             ("image", &["container.image.name"], self.kind == "docker"),
@@ -366,10 +370,20 @@ impl<'a> FilebeatInput<'a> {
             out.fields.names.extend(names.iter().map(|name| (*name).to_owned()));
             settings.push((option, flag(true)));
         }
+        if root.get("name").is_none() {
+            settings.push(("host_into", text(out.fields.add("host.name"))));
+        }
         if self.kind == "docker" {
             settings.push(("labels_into", text(out.fields.add("docker.container.labels"))));
         }
         out.push("enrich", map(settings));
+
+        let added =
+            out.fields.names.iter().filter(|name| is_added_late(name) || METADATA.contains(&name.as_str()));
+        out.fields.metadata = added.cloned().collect();
+        if out.fields.is_open {
+            out.prefer_decoded(&is_added_late, false);
+        }
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::base::config::suggest;
 use crate::base::event::field::RECORD_PREFIX;
 
-use super::condition::Predicate;
+use super::condition::{Predicate, is_taken};
 use super::fields::{DECODED_MESSAGE, nested_name, reference};
 use super::patterns::{Tokenizer, regex_from_go, time_format};
 use super::setting::Setting;
@@ -99,9 +99,10 @@ fn only_adds_fields(name: &str) -> bool {
 fn add_host_metadata(options: &Setting, out: &mut StageList) -> Option<()> {
     options.accept(&["netinfo", "cache"]);
     options.note("`add_host_metadata` adds only the host's name");
-    out.fields.add("host.name");
-    out.push("enrich", map([("host", flag(true))]));
-    out.set([("host.hostname", "host")]);
+    for name in ["host.name", "host.hostname"] {
+        let name = out.fields.add(name);
+        out.push("enrich", map([("host_into", text(name))]));
+    }
     Some(())
 }
 
@@ -205,17 +206,55 @@ fn include_fields(options: &Setting, out: &mut StageList) -> Option<()> {
     Some(())
 }
 
-fn rename(options: &Setting, out: &mut StageList) -> Option<()> {
+/// Translates the pairs of `rename` or `copy_fields`, which overwrite nothing. A target that exists fails the whole processor, or with
+/// `fail_on_error: false` only its pair.
+fn without_overwriting(
+    options: &Setting,
+    verb: &str,
+    out: &mut StageList,
+    apply: impl Fn(&Setting, &Setting, &str, &mut StageList),
+) -> Option<()> {
+    let fails_whole = options.get("fail_on_error").is_none() || options.is_on("fail_on_error");
+    let (mut applied, mut conflicts, mut freed) = (out.branch(), Vec::new(), Vec::new());
     for pair in options.require("fields")?.items() {
         let (from, to) = (pair.require("from")?, pair.require("to")?.text());
+        if fails_whole {
+            let is_freed = freed.iter().any(|old| to == *old || to.starts_with(&format!("{old}.")));
+            conflicts.extend((!is_freed).then(|| (to, is_taken(to, &out.fields))));
+            freed.extend((verb == "rename").then(|| from.text()));
+            apply(pair, from, to, &mut applied);
+        } else {
+            let mut then = applied.branch();
+            apply(pair, from, to, &mut then);
+            applied.push_when(is_taken(to, &applied.fields).negate(), then, applied.branch());
+        }
+    }
+
+    let mut failed = out.branch();
+    let error = |to: &str| {
+        quote(&format!(
+            "failed to {verb} fields in processor: target field {to} already exists, drop or rename this field first"
+        ))
+    };
+    conflicts.retain(|(_, is_taken)| *is_taken != Predicate::Constant(false));
+    if let Some(((last, _), others)) = conflicts.split_last() {
+        let others =
+            others.iter().map(|(to, is_taken)| format!("if {} then {} else ", is_taken.to_text(), error(to)));
+        failed.set([("error.message", String::from_iter(others) + &error(last))]);
+    }
+    out.push_when(Predicate::any(conflicts.into_iter().map(|(_, is_taken)| is_taken)), failed, applied);
+    Some(())
+}
+
+fn rename(options: &Setting, out: &mut StageList) -> Option<()> {
+    without_overwriting(options, "rename", out, |pair, from, to, out| {
         let names = out.fields.movable_subtree(from.text());
         if names.is_empty()
             || out.fields.label(from.text()).is_some()
             || matches!(from.text(), "message" | "stream" | "@timestamp")
         {
             copy(from, to, out);
-            remove_if_set(from, to, out);
-            continue;
+            return remove_if_set(from, to, out);
         }
         // A nested field may be stored inside its parent or beside it, so it moves first.
         let has_members = names.len() > 1;
@@ -229,15 +268,11 @@ fn rename(options: &Setting, out: &mut StageList) -> Option<()> {
             let new = out.fields.add(&name.replacen(from.text(), to, 1));
             out.push("rename", pair.locate(map([(old, text(new))])));
         }
-    }
-    Some(())
+    })
 }
 
 fn copy_fields(options: &Setting, out: &mut StageList) -> Option<()> {
-    for pair in options.require("fields")?.items() {
-        copy(pair.require("from")?, pair.require("to")?.text(), out);
-    }
-    Some(())
+    without_overwriting(options, "copy", out, |_, from, to, out| copy(from, to, out))
 }
 
 /// Copies a field with the fields nested in it.

@@ -71,7 +71,11 @@ fn placeholder(inside: &str, format: &Setting, required: &mut Vec<Predicate>, ou
         inside.split_once(':').map_or((inside, None), |(name, default)| (name, Some(default)));
     let value = match name.strip_prefix("data.") {
         Some(name) => FieldSet::of_container().read(name, format),
-        None => out.fields.read(&name.trim_matches(['[', ']']).replace("][", "."), format),
+        None => match name.trim_matches(['[', ']']).replace("][", ".").as_str() {
+            // The index template matches only this version.
+            name @ "agent.version" => FieldSet::default().read(name, format),
+            name => out.fields.read(name, format),
+        },
     };
     let Some(mut value) = value else {
         required.push(Predicate::Constant(default.is_some()));

@@ -3,7 +3,7 @@
 use crate::base::config::document::{Node, NodeValue};
 
 use super::condition::Predicate;
-use super::fields::{DECODED_MESSAGE, FieldSet, nested_name, reference};
+use super::fields::{DECODED_MESSAGE, FieldSet, is_added_late, nested_name, reference};
 use super::patterns::split_container_values;
 use super::setting::Setting;
 use super::tree::{flag, list, map, quote, text};
@@ -206,6 +206,13 @@ impl StageList {
         }
         valid.fields.expands_keys |= options.is_on("expand_keys");
         valid.fields.is_open |= target.is_empty();
+        if target.is_empty() && !consumes {
+            let is_in_input = self.fields.is_in_input;
+            valid.prefer_decoded(
+                &|name| overwrites || is_in_input && is_added_late(name),
+                overwrites && !is_in_input,
+            );
+        }
         if target.is_empty() && (consumes || overwrites) {
             let time = overwrites.then(|| text("timestamp"));
             valid
@@ -222,6 +229,34 @@ impl StageList {
         );
         let needs_no_test = Predicate::Constant(valid.stages.len() == 1 && invalid.stages.is_empty());
         self.push_when(Predicate::any([needs_no_test, Predicate::Expression(is_object)]), valid, invalid);
+    }
+
+    /// Lets a decoded line's own values replace the selected [metadata](FieldSet::metadata). With `replaces_objects`, a text
+    /// such as `"agent":"curl"` replaces the whole object.
+    pub fn prefer_decoded(&mut self, is_selected: &dyn Fn(&str) -> bool, replaces_objects: bool) {
+        let names = self.fields.metadata.intersection(&self.fields.names).filter(|name| is_selected(name));
+        let names = Vec::from_iter(names.cloned());
+        let root = |name: &str| name.split('.').next().unwrap_or_default().to_owned();
+
+        for names in names.chunk_by(|a, b| root(a) == root(b)) {
+            let root = root(&names[0]);
+            let (mut merged, mut replaced) = (self.branch(), self.branch());
+            merged.set(names.iter().map(|name| (name, format!("record.{name} ?? {name}"))));
+            replaced.push("drop", list(names.iter().map(text)));
+
+            // The Beats layout decides about a text in `log`.
+            if replaces_objects && root != "log" {
+                let is_text =
+                    format!(r#"(exists(record.{root}) and not type_of(record.{root}) == "object")"#);
+                self.push_when(Predicate::Expression(is_text), replaced, self.branch());
+            }
+            // A key with dots counts only with `expand_keys`.
+            let is_object = Predicate::Expression(format!(
+                r#"(exists(record.{root}) and type_of(record.{root}) == "object")"#
+            ));
+            let may_have = Predicate::any([Predicate::Constant(self.fields.expands_keys), is_object]);
+            self.push_when(may_have, merged, self.branch());
+        }
     }
 
     /// Marks text that was not decoded. An input needs an object, while `decode_json_fields` accepts any JSON, and passes

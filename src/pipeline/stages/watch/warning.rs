@@ -15,11 +15,21 @@ const EXAMPLE_LEN: usize = 80;
 /// The number of other fields that a warning lists.
 const LISTED_NAMES: usize = 8;
 
+/// What the user has written.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Author {
+    /// Stages.
+    Pipeline,
+    /// Flags or a query.
+    Command,
+    /// Inputs and processors.
+    Filebeat,
+}
+
 /// How a run's warnings are worded.
 #[derive(Clone, Copy)]
 pub(super) struct Wording {
-    /// The user has written flags or a query, and no stages.
-    pub is_for_command: bool,
+    pub author: Author,
     pub hides_values: bool,
 }
 
@@ -27,7 +37,11 @@ impl Wording {
     /// The warning that is due, without its place.
     pub(super) fn describe(self, step: &Step, moment: Moment) -> Option<String> {
         let sightings = step.sightings();
-        let actor = if self.is_for_command { "this command".to_owned() } else { format!("`{}`", step.stage) };
+        let actor = match self.author {
+            Author::Pipeline => format!("`{}`", step.stage),
+            Author::Command => "this command".to_owned(),
+            Author::Filebeat => "this setting".to_owned(),
+        };
         match &sightings.state {
             StepState::Faulty(text) => return Some(format!("{actor} {text}")),
             StepState::Undecided if step.misses() > 0 => {}
@@ -50,7 +64,7 @@ impl Wording {
             Probe::Field { need: Need::Optional, .. } if !has_typo => return None,
             Probe::Field { path, usage, .. } => {
                 let remedy = self.suggest(path, *usage, &sightings);
-                if self.is_for_command {
+                if self.author == Author::Command {
                     format!("no selected record has the field `{}`; {remedy}", path.name)
                 } else {
                     format!("{actor}: no event so far has a field `{}`; {remedy}", path.name)
@@ -100,9 +114,11 @@ impl Wording {
         } else if name.starts_with("tool.") {
             "calls have `tool.name` and `tool.duration`, and `exists(tool.error)` finds failed ones"
                 .to_owned()
-        } else if self.is_for_command {
+        } else if self.author == Author::Command {
             "`mcpp logs --format json` shows the fields".to_owned()
-        } else if usage == NameUse::Copy {
+        } else if self.author == Author::Filebeat && sightings.names.is_empty() {
+            "check its name, and that an earlier setting decodes the line".to_owned()
+        } else if usage == NameUse::Copy && self.author == Author::Pipeline {
             format!("write '\"{name}\"' for the text")
         } else if sightings.names.is_empty() {
             "check its name, and that `parse` comes first and reads the log's format".to_owned()
