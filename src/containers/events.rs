@@ -48,6 +48,12 @@ impl ContainerEvent {
         self.get("exitCode").or_else(|| self.get("containerExitCode"))?.parse().ok()
     }
 
+    /// The event that Docker sends before such an exit. Podman only marks the exit.
+    fn to_out_of_memory(&self) -> Option<ContainerEvent> {
+        (self.action == ContainerAction::Die && self.get("oomKilled") == Some("true"))
+            .then(|| ContainerEvent { action: ContainerAction::OutOfMemory, ..self.clone() })
+    }
+
     fn from_line(line: &[u8]) -> Option<ContainerEvent> {
         let line: EventLine = match serde_json::from_slice(line) {
             Ok(line) => line,
@@ -160,11 +166,24 @@ struct ContainerEvents {
     health: LastHealth,
     /// Kept only if the engine may send events again.
     seen: Option<SeenEvents>,
+    /// The exit that follows the event which was derived from it.
+    exit: Option<ContainerEvent>,
 }
 
 impl ContainerEvents {
     /// The next event, or `None` when the engine ends the stream. Cancel safe.
     async fn next(&mut self) -> Result<Option<ContainerEvent>, ClientError> {
+        if let Some(exit) = self.exit.take() {
+            return Ok(Some(exit));
+        }
+
+        let event = self.next_sent().await?;
+        let Some(cause) = event.as_ref().and_then(ContainerEvent::to_out_of_memory) else { return Ok(event) };
+        self.exit = event;
+        Ok(Some(cause))
+    }
+
+    async fn next_sent(&mut self) -> Result<Option<ContainerEvent>, ClientError> {
         loop {
             if let Some(end) = memchr::memchr(b'\n', &self.pending[self.scanned..]) {
                 let end = self.scanned + end;
@@ -223,6 +242,7 @@ impl Client {
             scanned: 0,
             skipping: false,
             health: LastHealth::default(),
+            exit: None,
         };
         Ok(Box::pin(futures_util::stream::try_unfold(reader, |mut reader| async {
             Ok(reader.next().await?.map(|event| (event, reader)))
@@ -251,6 +271,17 @@ mod tests {
         let died = ContainerEvent::from_line(podman).unwrap();
         assert_eq!((died.action.clone(), died.exit_code()), (ContainerAction::Die, Some(0)));
         assert_eq!(died.time, Some(1_700_000_000_000_000_000));
+    }
+
+    #[test]
+    fn podman_marks_an_exit_for_lack_of_memory() {
+        for (mark, action) in [("true", Some(ContainerAction::OutOfMemory)), ("false", None)] {
+            let line = format!(
+                r#"{{"Type":"container","Action":"die","Actor":{{"ID":"a","Attributes":{{"oomKilled":"{mark}"}}}}}}"#
+            );
+            let exit = ContainerEvent::from_line(line.as_bytes()).unwrap();
+            assert_eq!(exit.to_out_of_memory().map(|event| event.action), action);
+        }
     }
 
     #[test]

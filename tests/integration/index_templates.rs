@@ -400,3 +400,65 @@ fn a_serverless_collection_gets_documents_without_ids() {
     assert_eq!(server.requests().pop().unwrap().lines()[1]["user"], json!({ "id": 7 }));
     mcpp(["check", "--connect", "p.yaml"]).current_dir(dir.path()).output().assert_code(0);
 }
+
+#[test]
+fn a_key_that_may_only_write_passes_the_check_and_delivers() {
+    let server = MockServer::start(|request| match request.path.starts_with("/_bulk") {
+        true => HttpReply::json(200, &json!({ "errors": false, "items": [{}] })),
+        false => HttpReply::json(403, &json!({ "error": { "type": "security_exception" } })),
+    });
+    let dir = test_dir();
+    forward(dir.path(), &server.url(), json!({ "template": true }))
+        .assert_stderr_contains("grant `monitor`")
+        .assert_code(0);
+    mcpp(["check", "--connect", "p.yaml"]).current_dir(dir.path()).output().assert_code(0);
+}
+
+#[test]
+fn the_template_has_a_copy_for_each_zone_if_the_cluster_demands_it() {
+    let server = template_server(|template| {
+        (template["settings"]["index.auto_expand_replicas"] != "0-2")
+            .then_some("expected max cap on auto expand to be a multiple of total awareness attributes [3]")
+    });
+    forward(test_dir().path(), &server.url(), json!({ "index": "logs", "template": true }));
+    assert!(server.requests().pop().unwrap().path.starts_with("/_bulk"));
+}
+
+#[test]
+fn a_serverless_project_gets_the_template_of_beats_as_a_composable_one() {
+    let server = MockServer::start(|request| match request.path.split(['/', '?']).nth(1) {
+        Some("_template") => HttpReply::status(410),
+        _ => HttpReply::json(200, &json!({ "errors": false, "items": [{}] })),
+    });
+    forward(
+        test_dir().path(),
+        &server.url(),
+        json!({ "index": "logs", "format": "beats", "template": true }),
+    )
+    .assert_code(0);
+    assert!(
+        server
+            .requests()
+            .iter()
+            .any(|request| request.method == "PUT" && request.path.starts_with("/_index_template/"))
+    );
+}
+
+#[test]
+fn events_are_stored_whichever_built_in_fields_the_index_maps_as_objects() {
+    let server = bulk_server(|_, document| {
+        match ["deployment", "id", "message"].into_iter().find(|key| document[key].is_string()) {
+            Some(key) => {
+                let reason = format!(
+                    "object mapping for [{key}] tried to parse field [{key}] as object, but found a concrete value"
+                );
+                json!({ "status": 400, "error": { "type": "document_parsing_exception", "reason": reason } })
+            }
+            None => json!({ "status": 201 }),
+        }
+    });
+    forward(test_dir().path(), &server.url(), json!({})).assert_code(0);
+    let stored = server.requests().pop().unwrap().lines().pop().unwrap();
+    let moved: Value = serde_json::from_str(stored["record_json"].as_str().unwrap()).unwrap();
+    assert_eq!([&moved["deployment"], &moved["message"]], ["demo", "one"]);
+}

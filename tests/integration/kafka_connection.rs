@@ -1,5 +1,7 @@
 //! The `kafka` source and sink with TLS and SASL against the real broker, and their reports when they cannot connect.
 
+use std::io::{Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 
 use base64::Engine as _;
@@ -296,4 +298,72 @@ fn botocore_verifies_a_token_for_msk() {
     let verified =
         succeed(python().arg(format!("{SCRIPTS}/msk_token.py")).args([&token, "hunter26", "eu-west-1"]));
     assert_eq!(verified.trim(), "kafka.eu-west-1.amazonaws.com kafka-cluster:Connect a/b+c=");
+}
+
+#[test]
+fn a_broker_that_lacks_replicas_is_quoted() {
+    use rdkafka::types::{RDKafkaApiKey, RDKafkaRespErr};
+    let (cluster, dir) = (MockCluster::new(1).unwrap(), test_dir());
+    cluster.create_topic("logs", 1, 1).unwrap();
+    cluster.request_errors(
+        RDKafkaApiKey::Produce,
+        &[RDKafkaRespErr::RD_KAFKA_RESP_ERR_NOT_ENOUGH_REPLICAS; 500],
+    );
+    write_file(dir.path(), "app.log", "ready\n");
+    let sink = sink("out", &connection(&cluster.bootstrap_servers(), &[]), "logs");
+    write_file(
+        dir.path(),
+        "p.yaml",
+        format!("sources: {{ in: {{ file: {{ paths: [app.log] }} }} }}\nsinks:\n{sink}"),
+    );
+
+    let process = mcpp(["run", "p.yaml", "--data-dir=data"]).current_dir(dir.path()).start();
+    wait_until("the cause", || {
+        process.stderr_so_far().contains("refuses the records: Not enough in-sync replicas")
+    });
+}
+
+/// Relays to a broker, and replaces the port that it advertises. Returns the relay's address.
+fn advertising(broker: String, port: u16) -> String {
+    let address = |port: u16| [&b"127.0.0.1"[..], &u32::from(port).to_be_bytes()].concat();
+    let (own, other) = (address(broker.rsplit(':').next().unwrap().parse().unwrap()), address(port));
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let relay = listener.local_addr().unwrap().to_string();
+
+    std::thread::spawn(move || {
+        for mut client in listener.incoming().flatten() {
+            let Ok(mut broker) = TcpStream::connect(&broker) else { return };
+            let (mut from, mut to) = (client.try_clone().unwrap(), broker.try_clone().unwrap());
+            std::thread::spawn(move || std::io::copy(&mut from, &mut to));
+            let (own, other) = (own.clone(), other.clone());
+            std::thread::spawn(move || -> std::io::Result<()> {
+                loop {
+                    let mut length = [0; 4];
+                    broker.read_exact(&mut length)?;
+                    let mut answer = vec![0; u32::from_be_bytes(length) as usize];
+                    broker.read_exact(&mut answer)?;
+                    if let Some(at) = answer.windows(own.len()).position(|bytes| bytes == own) {
+                        answer[at..][..own.len()].copy_from_slice(&other);
+                    }
+                    client.write_all(&[&length[..], &answer].concat())?;
+                }
+            });
+        }
+    });
+    relay
+}
+
+#[test]
+fn check_connect_fails_if_a_broker_advertises_an_address_that_is_closed() {
+    let (cluster, closed) = (MockCluster::new(1).unwrap(), scrape::port());
+    let check = |address: &str| {
+        let sink = sink("out", &connection(address, &[]), "logs");
+        mcpp(["check", "--connect", "-"])
+            .stdin(format!("sources: {{ in: {{ stdin: {{}} }} }}\nsinks:\n{sink}"))
+            .output()
+    };
+    check(&cluster.bootstrap_servers()).assert_code(0);
+
+    let output = check(&advertising(cluster.bootstrap_servers(), closed)).assert_code(1);
+    assert!(output.text().contains(&format!("advertises 127.0.0.1:{closed}")), "{}", output.text());
 }

@@ -181,3 +181,33 @@ fn every_user_of_a_private_key_explains_an_unusable_one() {
         }
     }
 }
+
+#[test]
+#[ignore = "needs python"]
+fn a_sender_that_never_reads_loses_no_line_by_closing() {
+    const SENDER: &str = "import socket, ssl, sys\n\
+        context = ssl.create_default_context()\n\
+        context.check_hostname, context.verify_mode, context.minimum_version = False, ssl.CERT_NONE, ssl.TLSVersion.TLSv1_3\n\
+        with context.wrap_socket(socket.create_connection(('127.0.0.1', int(sys.argv[1])))) as sender:\n    \
+            sender.sendall(bytes.fromhex(sys.argv[2]) * 20000)";
+    let messages: [(&str, &[u8]); 2] = [
+        ("syslog", b"<14>1 - web-1 export - - - a row of the archive\n"),
+        ("forward", b"\x93\xa1t\x01\x81\xa3log\xa5a row"),
+    ];
+    for (kind, message) in messages {
+        let (port, tls) =
+            (scrape::port(), json!({ "certificate": format!("{DIR}/{OWN}"), "key": format!("{DIR}/{KEY}") }));
+        let run = crate::harness::source_run::SourceRun::new(
+            json!({ kind: { "listen": format!("127.0.0.1:{port}"), "tls": tls } }),
+        );
+        let _process = run.start();
+        assert!(
+            std::process::Command::new("python3")
+                .args(["-c", SENDER, &port.to_string(), &hex::encode(message)])
+                .status()
+                .unwrap()
+                .success()
+        );
+        crate::harness::wait_until(kind, || run.stored().len() == 20_000);
+    }
+}

@@ -3,26 +3,37 @@
 //! * librdkafka reports the failure of each connection and, separately, that all brokers are down. An outage begins with
 //!   the second report, or with a failed authentication, and has the first as its reason.
 //! * A connection that the broker closes is only logged, not reported.
+//! * A broker's error for which librdkafka repeats a batch is only in its debug log.
 //! * librdkafka does not report a recovery, so the client ends the outage when a broker responds.
 
+use std::net::{TcpStream, ToSocketAddrs as _};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rdkafka::ClientContext;
 use rdkafka::client::{Client, OAuthToken};
 use rdkafka::config::{ClientConfig, RDKafkaLogLevel};
-use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode};
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 
 use crate::base::telemetry::librdkafka;
 
 /// Timeout for each request of a connection check.
 pub const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// For how long a broker must refuse batches before that is reported. The election of a leader takes less.
+const REFUSAL_PATIENCE: Duration = Duration::from_secs(2);
+
 /// Empty settings for a client whose log reaches its [`BrokerOutage`].
 pub fn client_config() -> ClientConfig {
     let mut config = ClientConfig::new();
     config.set_log_level(RDKafkaLogLevel::Info);
     config
+}
+
+/// Lets a producer's [`BrokerOutage`] see the errors of its batches. This log has no line for a request that succeeds.
+pub fn log_refusals(config: &mut ClientConfig) {
+    let contexts = config.get("debug").map_or_else(|| "broker".to_owned(), |own| format!("{own},broker"));
+    config.set("debug", contexts).set_log_level(RDKafkaLogLevel::Debug);
 }
 
 /// Why no broker can be used.
@@ -53,6 +64,22 @@ struct OutageState {
     cause: Option<String>,
     is_down: bool,
     is_denied: bool,
+    refusals: Option<Refusals>,
+}
+
+/// A run of errors for which librdkafka repeats a batch.
+#[derive(Debug)]
+struct Refusals {
+    first_at: Instant,
+    latest_at: Instant,
+    latest: String,
+}
+
+impl Refusals {
+    /// librdkafka repeats a batch within a second.
+    fn continues(&self) -> bool {
+        self.latest_at.elapsed() < REFUSAL_PATIENCE
+    }
 }
 
 impl BrokerOutage {
@@ -78,6 +105,13 @@ impl BrokerOutage {
             },
             is_denied: state.is_denied,
         })
+    }
+
+    /// The error with which a broker keeps refusing batches, if any.
+    pub fn lasting_refusal(&self) -> Option<String> {
+        let state = self.lock();
+        let run = state.refusals.as_ref().filter(|run| run.continues())?;
+        (run.latest_at - run.first_at >= REFUSAL_PATIENCE).then(|| describe_refusal(&run.latest))
     }
 
     /// Whether any connection has failed. librdkafka may not report that it was the last one.
@@ -107,8 +141,14 @@ impl ClientContext for BrokerOutage {
     fn log(&self, level: RDKafkaLogLevel, facility: &str, text: &str) {
         librdkafka::log(level, facility, text);
         let mut state = self.lock();
-        if facility == "FAIL" && !state.is_denied {
+        if facility == "FAIL" && !matches!(level, RDKafkaLogLevel::Debug) && !state.is_denied {
             state.cause = Some(text.to_owned());
+        }
+        if facility == "REQERR" && text.contains(REFUSED_BATCH) {
+            let latest_at = Instant::now();
+            let first_at =
+                state.refusals.take().filter(Refusals::continues).map_or(latest_at, |run| run.first_at);
+            state.refusals = Some(Refusals { first_at, latest_at, latest: text.to_owned() });
         }
     }
 
@@ -127,12 +167,51 @@ impl ClientContext for BrokerOutage {
     }
 }
 
-/// Asks the cluster for its metadata and summarises it in one line. Blocks.
-pub fn describe_cluster(client: &Client<impl ClientContext>) -> KafkaResult<String> {
-    let metadata = client.fetch_metadata(None, PROBE_TIMEOUT)?;
+/// Asks the cluster for its metadata, connects to each broker in it, and summarises it in one line. Blocks.
+pub fn describe_cluster(
+    client: &Client<impl ClientContext>,
+    explain: impl Fn(&KafkaError) -> ConnectError,
+) -> Result<String, ConnectError> {
+    let metadata = client.fetch_metadata(None, PROBE_TIMEOUT).map_err(|error| explain(&error))?;
+    for broker in metadata.brokers() {
+        let (host, port) = (broker.host(), broker.port());
+        connect(host, port).map_err(|error| ConnectError {
+            reason: format!(
+                "broker {} advertises {host}:{port}, which this machine cannot reach: {error}; correct its `advertised.listeners`",
+                broker.id()
+            ),
+            is_denied: false,
+        })?;
+    }
+
     let id = client.fetch_cluster_id(PROBE_TIMEOUT).map(|id| format!(" {id}")).unwrap_or_default();
     let (brokers, topics) = (metadata.brokers().len(), metadata.topics().len());
     Ok(format!("Kafka cluster{id}, {brokers} brokers, {topics} topics"))
+}
+
+/// `TcpStream::connect` has no time limit.
+fn connect(host: &str, port: i32) -> std::io::Result<()> {
+    let mut result = Err(std::io::ErrorKind::AddrNotAvailable.into());
+    for address in (host, u16::try_from(port).unwrap_or(0)).to_socket_addrs()? {
+        result = result.or_else(|_| TcpStream::connect_timeout(&address, PROBE_TIMEOUT / 2).map(drop));
+    }
+    result
+}
+
+/// Precedes a broker's error in `BROKER: ProduceRequest failed: Broker: ERROR: explicit actions Retry`.
+const REFUSED_BATCH: &str = "ProduceRequest failed: Broker: ";
+
+/// Rewrites such a line as the broker, its error and, if known, the remedy.
+fn describe_refusal(line: &str) -> String {
+    let line = simplify_reason(line);
+    let (broker, rest) = line.split_once(REFUSED_BATCH).unwrap_or_default();
+    let error = rest.rsplit_once(": ").map_or(rest, |(error, _)| error);
+    let remedy = if error.contains("in-sync replicas") {
+        "; start the missing brokers, or lower the topic's `min.insync.replicas`"
+    } else {
+        ""
+    };
+    format!("{} refuses the records: {error}{remedy}", broker.split(['/', ' ']).next().unwrap_or_default())
 }
 
 /// Rewrites a librdkafka message as the broker, the cause and, if known, the remedy.
@@ -203,6 +282,14 @@ mod tests {
             outage.error(KafkaError::Global(refused.0), refused.1);
             assert!(outage.current().is_none() && outage.is_suspected());
         }
+    }
+
+    #[test]
+    fn a_refused_batch_is_described_by_the_brokers_error() {
+        let line = "[thrd:a:1/bootstrap]: a:1/1: ProduceRequest failed: Broker: Not enough in-sync replicas: explicit actions Retry";
+        assert!(
+            describe_refusal(line).starts_with("a:1 refuses the records: Not enough in-sync replicas; start")
+        );
     }
 
     #[test]

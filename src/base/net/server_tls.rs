@@ -34,6 +34,8 @@ pub fn acceptor(given: &Settings<'_>, diags: &mut Diags) -> Option<TlsAcceptor> 
         .with_cert_resolver(Arc::new(certificate));
     // gRPC clients refuse a server that does not announce HTTP/2.
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+    // A sender of syslog never reads. Unread tickets would turn its close into a reset, which discards its last lines.
+    config.send_tls13_tickets = 0;
     Some(TlsAcceptor::from(Arc::new(config)))
 }
 

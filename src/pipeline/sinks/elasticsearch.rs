@@ -402,7 +402,7 @@ impl Elasticsearch {
                     FrameResult::Rejected(second)
                 }
                 FrameResult::Rejected(second) if first.reason != second.reason => {
-                    let reason = format!("{}; with its fields as text: {}", first.reason, second.reason);
+                    let reason = [&*first.reason, reduced_document::NEXT_REASON, &second.reason].concat();
                     FrameResult::Rejected(Rejection { status: first.status, reason })
                 }
                 FrameResult::Rejected(_) => continue,
@@ -434,7 +434,7 @@ impl Elasticsearch {
         let count = std::mem::take(&mut report.documents);
         report.logged = Some(Instant::now());
         tracing::warn!(
-            "rejected documents stored with the record's fields in one string, `{text}`: {count}; for example: {reason}"
+            "rejected documents stored with some fields in one string, `{text}`: {count}; for example: {reason}"
         );
     }
 }
@@ -515,8 +515,13 @@ impl NetworkSink for Elasticsearch {
 
     fn probe(&self) -> BoxFuture<'_, Result<String, RequestError>> {
         Box::pin(async {
-            let (product, to) = self.cluster.product().await?;
-            Ok(format!("{} at {to}", product.name))
+            match self.cluster.product().await {
+                Ok((product, to)) => Ok(format!("{} at {to}", product.name)),
+                Err(RequestError::Denied { reason }) if cluster::is_unprivileged(&reason) => {
+                    Ok("the cluster accepts the credentials, which may not read its version".to_owned())
+                }
+                Err(error) => Err(error),
+            }
         })
     }
 }

@@ -31,7 +31,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use crate::base::config::units::Size;
 use crate::base::config::{Diags, Settings, secret_masking};
 use crate::base::event::{BoxFuture, Event, EventId, EventKey, NO_TIME, Nanos, Schema, unix_now};
-use crate::base::net::kafka::{BrokerOutage, TokenSource, client_config, describe_cluster};
+use crate::base::net::kafka::{BrokerOutage, TokenSource, client_config, describe_cluster, log_refusals};
 use crate::base::net::tasks;
 use crate::base::text::event_fields::time_or_fallback;
 use crate::base::text::ndjson::hex_digits;
@@ -286,6 +286,7 @@ impl KafkaSink {
     fn new_session(&self) -> Result<Arc<SinkSession>, KafkaError> {
         raise_allocator_thresholds();
         let mut config = self.config.clone();
+        log_refusals(&mut config);
         config.set("batch.size", self.batch_bytes.load(Ordering::Relaxed).to_string());
         let producer = Arc::new(ProducerSession::new(&config, BrokerOutage::new(self.tokens.clone()))?);
         Ok(Arc::new(SinkSession { producer, transaction: tokio::sync::Mutex::default() }))
@@ -658,7 +659,7 @@ impl NetworkSink for KafkaSink {
         Box::pin(async move {
             let producer = self.session()?.producer.clone();
             let task = tasks::spawn_blocking(move || {
-                describe_cluster(producer.handle.client()).map_err(|error| producer.outage.explain(&error))
+                describe_cluster(producer.handle.client(), |error| producer.outage.explain(error))
             });
             Ok(task.await.map_err(|error| RequestError::unreachable(&error))??)
         })

@@ -20,7 +20,7 @@ use crate::pipeline::sinks::shared::{ChunkResult, FrameResult, Rejection};
 pub(super) const FILTER_PATH: &str = "errors,items.*.status,items.*.error,items.*.failure_store";
 
 /// The reason for a document that Elasticsearch 9 reports as created, although no search finds it.
-const IN_FAILURE_STORE: &str =
+pub(super) const IN_FAILURE_STORE: &str =
     "the data stream put the document into its failure store; search `NAME::failures` for the cause";
 
 /// The start of the reason for which a time series collection of Amazon OpenSearch Serverless rejects a document with an id.

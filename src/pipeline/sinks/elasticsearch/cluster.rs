@@ -266,6 +266,12 @@ impl Cluster {
     }
 }
 
+/// Whether the cluster has accepted the credentials of a request, but refused its action.
+pub(super) fn is_unprivileged(reason: &str) -> bool {
+    reason.contains("answered 403")
+        && ["security_exception", "is unauthorized for"].iter().any(|text| reason.contains(text))
+}
+
 /// Puts the deepest `caused_by` of an error before the body, because messages quote only the start of it.
 fn lead_with_deepest_cause(reply: &mut HttpResponse) {
     if reply.status.is_success() {

@@ -1,8 +1,9 @@
 //! Reduces rejected documents to a form that their index accepts.
 //!
 //! * A document that may have lost a dynamic mapping race, or whose id was refused, is retried unchanged.
-//! * Built-in fields stay in place. Fields whose names or types mcpp does not control (record fields, stage fields,
-//!   labels) move into one JSON string, which cannot cause a mapping conflict and which the template does not index.
+//! * Fields move into one JSON string, which cannot cause a mapping conflict and which the template does not index.
+//! * First the built-in fields move that the rejection names. Then those whose names or types mcpp does not control follow
+//!   (record fields, stage fields, labels), and at last all others.
 //! * An index that accepts no new fields gets only the time and the message, with everything else appended to the
 //!   message.
 //! * No value is lost.
@@ -15,7 +16,7 @@ use serde_with::{As, Map, Same};
 
 use crate::base::text::ndjson::write_key;
 
-use super::bulk::ID_REFUSED;
+use super::bulk::{ID_REFUSED, IN_FAILURE_STORE};
 use super::document::{DocumentFormat, EcsField, FIELDS_JSON, RECORD_JSON, begin_object, end_object, schema};
 use crate::base::event::field::KNOWN;
 use crate::base::event::{Field, FieldType};
@@ -33,23 +34,43 @@ const BEATS_KEYS: [&str; 7] = ["message", "stream", "container", "host", "input"
 /// retry its values may fit the mapping that the first created.
 const MAPPING_RACE_ERRORS: [&str; 2] = ["cannot be changed from type", "of different type, current_type"];
 
+/// Errors about a value that does not fit the mapping of its field.
+const CONFLICT_ERRORS: [&str; 3] =
+    ["failed to parse field [", "mapping for [", "cannot be changed from type"];
+
+/// Precedes the reason for which a reduced document was rejected too.
+pub(super) const NEXT_REASON: &str = "; with its fields as text: ";
+
+/// Whether a rejection names a member of the document, or something inside it.
+fn is_blamed(key: &str, reason: &str) -> bool {
+    !key.is_empty()
+        && key != "@timestamp"
+        && ["]", "."].iter().any(|end| reason.contains(&format!("[{key}{end}")))
+}
+
 /// How much of a document stays unchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ReductionLevel {
     /// Everything.
     Whole,
-    /// All built-in fields.
+    /// All but the built-in fields that the rejection names.
+    UnblamedFields,
+    /// The other built-in fields.
     BuiltinFields,
     /// Time and message.
+    Essentials,
+    /// The same, without a field for the rest.
     Message,
 }
 
 impl ReductionLevel {
     /// The levels tried for a rejected document, in order, until one is accepted.
-    pub(super) const ALL: [ReductionLevel; 4] = [
+    pub(super) const ALL: [ReductionLevel; 6] = [
         ReductionLevel::Whole,
         ReductionLevel::Whole,
+        ReductionLevel::UnblamedFields,
         ReductionLevel::BuiltinFields,
+        ReductionLevel::Essentials,
         ReductionLevel::Message,
     ];
 
@@ -59,7 +80,15 @@ impl ReductionLevel {
             ReductionLevel::Whole => {
                 reason.starts_with(ID_REFUSED) || MAPPING_RACE_ERRORS.iter().any(|race| reason.contains(race))
             }
+            ReductionLevel::UnblamedFields => KNOWN.iter().any(|known| is_blamed(known.json, reason)),
             ReductionLevel::BuiltinFields => true,
+            ReductionLevel::Essentials => {
+                let is_conflict =
+                    |reason: &str| CONFLICT_ERRORS.iter().any(|conflict| reason.contains(conflict));
+                // A failure store does not tell the client why it has taken a document.
+                reason.ends_with(IN_FAILURE_STORE)
+                    || reason.rsplit_once(NEXT_REASON).is_some_and(|(_, last)| is_conflict(last))
+            }
             // "Limit of total fields [1000] has been exceeded": the JSON string would be a new field too.
             ReductionLevel::Message => reason.contains("Limit of total fields"),
         }
@@ -72,7 +101,9 @@ impl ReductionLevel {
 struct ObjectMembers<'a>(#[serde(borrow, with = "As::<Map<Same, Same>>")] Vec<(String, &'a RawValue)>);
 
 /// A document split into retained and moved members. Every member starts with a comma.
-struct ReducedDocument {
+struct ReducedDocument<'a> {
+    /// Why it was rejected.
+    reason: &'a str,
     retained: Vec<u8>,
     /// Members moved into the JSON string, keyed by their full paths.
     moved: Vec<u8>,
@@ -92,14 +123,33 @@ pub(super) fn reduce<'a>(
     }
     let ObjectMembers(members) = serde_json::from_slice(document).ok()?;
     let mut reduced = ReducedDocument {
+        reason,
         retained: Vec::with_capacity(document.len() + document.len() / 4),
         moved: Vec::new(),
         is_too_long: reason.contains("immense term"),
     };
     match (level, format) {
+        (ReductionLevel::UnblamedFields, DocumentFormat::Ecs | DocumentFormat::Beats) => return None,
+        (ReductionLevel::UnblamedFields | ReductionLevel::Essentials, _) => {
+            let stays = |key: &str| match level {
+                ReductionLevel::Essentials => {
+                    matches!(key, "@timestamp" | "message") && !is_blamed(key, reason)
+                }
+                _ => {
+                    key != RECORD_JSON
+                        && !(KNOWN.iter().any(|known| known.json == key) && is_blamed(key, reason))
+                }
+            };
+            for (key, value) in members {
+                if stays(&key) { reduced.keep(&key, value) } else { reduced.move_out(&key, value) }
+            }
+            let moved = reduced.take_moved()?;
+            write_string(RECORD_JSON, &moved, &mut reduced.retained);
+        }
         (ReductionLevel::BuiltinFields, DocumentFormat::Flat) => {
             for (key, value) in members {
                 match KNOWN.iter().find(|known| known.json == key && !key.is_empty()) {
+                    Some(_) if is_blamed(&key, reason) => reduced.move_out(&key, value),
                     Some(known) => reduced.add_builtin(&key, known.ty, &key, value),
                     None if matches!(&*key, "@timestamp" | "cut" | "raw_base64") => reduced.keep(&key, value),
                     None => reduced.move_out(&key, value),
@@ -110,9 +160,8 @@ pub(super) fn reduce<'a>(
         }
         (ReductionLevel::BuiltinFields, DocumentFormat::Beats) => {
             for (key, value) in members {
-                let is_blamed = ["]", "."].iter().any(|end| reason.contains(&format!("[{key}{end}")));
-                match key == "@timestamp" || BEATS_KEYS.contains(&&*key) && !is_blamed && !reduced.is_too_long
-                {
+                let is_kept = BEATS_KEYS.contains(&&*key) && !is_blamed(&key, reason) && !reduced.is_too_long;
+                match key == "@timestamp" || is_kept {
                     true => reduced.keep(&key, value),
                     false => reduced.move_out(&key, value),
                 }
@@ -156,12 +205,13 @@ pub(super) fn reduce<'a>(
     Some(Cow::Owned(reduced.retained))
 }
 
-impl ReducedDocument {
+impl ReducedDocument<'_> {
     /// Splits the members of an ECS object whose schema children are `parts`.
     fn split_object(&mut self, members: Vec<(String, &RawValue)>, parts: &[EcsField], path: &str) {
         for (key, value) in members {
             let full_path = format!("{path}{key}");
-            let Some(part) = parts.iter().find(|part| part.key == key) else {
+            let is_blamed = self.reason.contains(&format!("[{full_path}]")) && key != "@timestamp";
+            let Some(part) = parts.iter().find(|part| part.key == key && !is_blamed) else {
                 match &*full_path {
                     "mcp.cut" | "mcp.raw_base64" => self.keep(&key, value),
                     _ => self.move_out(&full_path, value),
@@ -261,6 +311,28 @@ mod tests {
         }
         want["record_json"] = flat["record_json"].clone();
         assert_eq!(flat, want);
+    }
+
+    #[test]
+    fn a_built_in_field_that_conflicts_moves_first_and_alone() {
+        let reason =
+            "object mapping for [host] tried to parse field [host] as object, but found a concrete value";
+        let document = json!({ "@timestamp": "t", "message": "m", "host": "h", "level": "INFO", "items": 1 });
+        assert!(ReductionLevel::UnblamedFields.may_help(reason));
+        for (level, moved) in [
+            (ReductionLevel::UnblamedFields, json!({ "host": "h" })),
+            (ReductionLevel::BuiltinFields, json!({ "host": "h", "items": 1 })),
+            (ReductionLevel::Essentials, json!({ "host": "h", "level": "INFO", "items": 1 })),
+        ] {
+            let flat = reduced(&document, DocumentFormat::Flat, level, reason).unwrap();
+            assert_eq!(inner(&flat, "/record_json"), moved);
+            assert_eq!(flat.as_object().unwrap().len() + moved.as_object().unwrap().len(), 6);
+        }
+
+        let document = json!({ "@timestamp": "t", "service": { "name": "demo" }, "host": { "name": "h" } });
+        let reason = "failed to parse field [service] of type [keyword]";
+        let ecs = reduced(&document, DocumentFormat::Ecs, ReductionLevel::BuiltinFields, reason).unwrap();
+        assert_eq!(inner(&ecs, "/mcp/fields_json"), json!({ "service": { "name": "demo" } }));
     }
 
     #[test]

@@ -14,7 +14,7 @@ use reqwest::header::CONTENT_TYPE;
 use serde_json::{Value, json};
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::cluster::Cluster;
+use super::cluster::{Cluster, is_unprivileged};
 use super::document::DocumentFormat;
 use crate::base::event::unix_now;
 use crate::base::text::dated_name::DatedName;
@@ -64,8 +64,22 @@ impl<'a> IndexTemplate<'a> {
         IndexTemplate { cluster, index, format, names, wide_pattern: index.pattern(), original: None }
     }
 
-    /// Installs the template, unless it is up to date.
+    /// Installs the template, unless it is up to date or the account may only write.
     pub(super) async fn install(&self) -> Result<TemplateReach, RequestError> {
+        match self.install_with_permission().await {
+            Err(RequestError::Denied { reason }) if is_unprivileged(&reason) => {
+                tracing::warn!(
+                    "cannot install the index template for {}, so the cluster's own templates apply: {reason}; grant `monitor` \
+                     and `manage_index_templates`, or remove `template: true`",
+                    self.wide_pattern
+                );
+                Ok(TemplateReach::All)
+            }
+            result => result,
+        }
+    }
+
+    async fn install_with_permission(&self) -> Result<TemplateReach, RequestError> {
         self.write().await?;
         if self.names.today.is_some() || self.format == DocumentFormat::Beats {
             return Ok(TemplateReach::All);
@@ -369,8 +383,17 @@ impl<'a> IndexTemplate<'a> {
             body["order"] = json!(LEGACY_ORDER);
             body
         };
-        let (status, written) = self.put_with_status(&path, desired, to_body).await?;
+        let (status, written) = self.put_with_status(&path, desired.clone(), to_body).await?;
         let Err(error) = written else { return Ok(true) };
+
+        // Elastic's serverless projects have only composable templates.
+        if status == 410 {
+            let to_body = |desired: &Value| json!({ "index_patterns": self.names.patterns, "template": desired["template"] });
+            return match self.put(&format!("_index_template/{name}?create=true"), desired, to_body).await {
+                Err(RequestError::Rejected { reason, .. }) if reason.contains("already exists") => Ok(false),
+                written => warn_if_refused(&name, written).map(|()| false),
+            };
+        }
 
         // Elasticsearch 8 rejects a legacy template whose patterns overlap those of a composable one.
         let text = error.to_string();

@@ -278,6 +278,8 @@ impl PendingMessages<'_> {
                 self.all[at].1 = DeliveryState::Done(result);
             } else if let Some(error) = self.session.outage.current() {
                 return Err(error.into());
+            } else if let Some(reason) = self.session.outage.lasting_refusal() {
+                return Err(RequestError::Retryable { reason, after: None });
             } else if self.session.is_transactional {
                 self.abandon_failed_transaction();
             }

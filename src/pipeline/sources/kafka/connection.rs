@@ -65,10 +65,13 @@ pub fn poll_errors(consumer: &KafkaConsumer) {
 /// Connects without joining the group, and describes the cluster or the failure. Blocks.
 pub fn probe(config: &ConsumerConfig, topic: &str) -> Result<String, String> {
     let consumer = config.create().map_err(|error| error.to_string())?;
-    let tested = describe_cluster(consumer.client())
-        .and_then(|cluster| request_offset(&consumer, topic, PROBE_TIMEOUT).map(|()| cluster));
-    poll_errors(&consumer);
-    tested.map_err(|error| consumer.context().outage.explain(&error).reason)
+    let explain = |error: &_| {
+        poll_errors(&consumer);
+        consumer.context().outage.explain(error)
+    };
+    let cluster = describe_cluster(consumer.client(), explain).map_err(|error| error.reason)?;
+    request_offset(&consumer, topic, PROBE_TIMEOUT).map_err(|error| explain(&error).reason)?;
+    Ok(cluster)
 }
 
 /// Publishes the state of a running source's connection.

@@ -14,10 +14,11 @@ use crate::pipeline::sinks::elasticsearch::document::{DocumentFormat, FIELDS_JSO
 pub(super) const VERSION: u64 = 3;
 
 /// Members of an installed template that can be written back; servers add others, such as dates.
-const WRITABLE: [&str; 8] = [
+const WRITABLE: [&str; 9] = [
     "index_patterns",
     "template",
     "composed_of",
+    "ignore_missing_component_templates",
     "priority",
     "version",
     "_meta",
@@ -87,8 +88,15 @@ impl IgnoreMalformed {
 
 /// Removes the rejected settings or types from the template. Returns `false` if there is nothing left to remove.
 pub(super) fn remove_unsupported(template: &mut Value, rejection: &str) -> bool {
-    // "Settings [index.auto_expand_replicas] are not available when running in serverless mode"
     if let Some(settings) = template["template"]["settings"].as_object_mut() {
+        // "expected max cap on auto expand to be a multiple of total awareness attributes [3]"
+        let zones = rejection.split_once("awareness attributes [").and_then(|(_, rest)| rest.split_once(']'));
+        if let Some(replicas) = zones.and_then(|(zones, _)| zones.parse::<u32>().ok()?.checked_sub(1)) {
+            let range = json!(format!("0-{replicas}"));
+            return settings.insert("index.auto_expand_replicas".to_owned(), range.clone()) != Some(range);
+        }
+
+        // "Settings [index.auto_expand_replicas] are not available when running in serverless mode"
         let all = settings.len();
         settings.retain(|name, _| !rejection.contains(name));
         if settings.len() < all {

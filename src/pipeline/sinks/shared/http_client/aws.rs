@@ -244,14 +244,14 @@ fn constant(id: &str, secret: &str, token: Option<&str>) -> StaticCredentialProv
 
 /// The service and the region in an AWS host name, which has them in either order.
 pub fn scope_of_host(host: &str) -> Option<(&str, &str)> {
-    let name = [".amazonaws.com", ".amazonaws.com.cn", ".on.aws"]
+    let name = [".amazonaws.com", ".amazonaws.com.cn", ".amazonaws.eu", ".on.aws"]
         .into_iter()
         .find_map(|domain| host.strip_suffix(domain))?;
     let mut labels = name.rsplit('.').filter(|label| !matches!(*label, "vpce" | "dualstack"));
     let (last, before) = (labels.next()?, labels.next()?);
     let is_region = |label: &str| {
         label.split('-').count() >= 3
-            && label.find('-') == Some(2)
+            && (label.find('-') == Some(2) || label.starts_with("eusc-"))
             && label.ends_with(|c: char| c.is_ascii_digit())
     };
     let (service, region) =
@@ -274,6 +274,7 @@ mod tests {
             ("search-logs-ab1.aos.us-gov-west-1.on.aws", Some(("es", "us-gov-west-1"))),
             ("aps-workspaces.cn-north-1.amazonaws.com.cn", Some(("aps", "cn-north-1"))),
             ("logs.s3.dualstack.us-east-2.amazonaws.com", Some(("s3", "us-east-2"))),
+            ("s3.eusc-de-east-1.amazonaws.eu", Some(("s3", "eusc-de-east-1"))),
             ("logs.s3.amazonaws.com", None),
             ("a.eu-west-1.es.example.com", None),
         ] {

@@ -124,8 +124,12 @@ impl Bucket {
         }
         // A certificate's wildcard covers no dot.
         let path_style = path_style.unwrap_or(endpoint.is_some() || bucket.contains('.'));
-        let country = if region.starts_with("cn-") { ".cn" } else { "" };
-        let endpoint = endpoint.unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com{country}"));
+        let domain = match region.split('-').next() {
+            Some("cn") => "com.cn",
+            Some("eusc") => "eu",
+            _ => "com",
+        };
+        let endpoint = endpoint.unwrap_or_else(|| format!("https://s3.{region}.amazonaws.{domain}"));
         let address = if path_style {
             format!("{}/{bucket}", endpoint.trim_end_matches('/'))
         } else {
@@ -166,7 +170,7 @@ impl Bucket {
         self.check(self.client.send(request, &self.display_url, limit).await?)
     }
 
-    /// Sends the `PUT` of an object. Returns `None` if it has `If-None-Match: *` and the object exists, which means that
+    /// Sends the `PUT` of an object. Returns `None` if the store refuses it because the object exists, which means that
     /// an earlier attempt has stored it: the name contains the hash of the content.
     pub async fn put(&self, request: RequestBuilder) -> Result<Option<HttpResponse>, RequestError> {
         let built = request.try_clone().and_then(|copy| copy.build().ok());
@@ -174,7 +178,10 @@ impl Bucket {
             built.is_some_and(|built| built.headers().contains_key(reqwest::header::IF_NONE_MATCH));
 
         let reply = self.client.send(request, &self.display_url, SHORT_RESPONSE_LIMIT).await?;
-        if is_conditional && reply.status == 412 {
+        // A bucket lock of Cloudflare's R2 refuses only an object that exists.
+        if is_conditional && reply.status == 412
+            || ErrorDocument::read(&reply).code == "ObjectLockedByBucketPolicy"
+        {
             return Ok(None);
         }
         self.check(reply).map(Some)

@@ -120,6 +120,8 @@ pub fn send(
 /// The attachments that both workflows and connectors of Teams accept. Unlike a `TextBlock`, a `TextRun` has no Markdown.
 fn adaptive_card(text: &str, link: Option<&str>) -> Value {
     let lines = text.lines().filter(|line| !line.is_empty()).enumerate().map(|(index, line)| {
+        // A workflow turns `<at>ADDRESS</at>` into a mention.
+        let line = line.replace("<at>", "‹at>");
         let run = json!({ "type": "TextRun", "text": line, "weight": if index == 0 { "Bolder" } else { "Default" } });
         json!({ "type": "RichTextBlock", "inlines": [run] })
     });
