@@ -27,7 +27,6 @@ pub fn check(input: &[u8]) {
     for open in [true, false] {
         schema.open = open;
         assert_located(condition.check(&schema));
-        assert_located(condition.check_missing(None, &schema));
         assert_located(value.check(&schema).1);
         _ = condition
             .requirement(mcpp::pipeline::expr::Upstream { schema: &schema, stage_literals: &|_| None })

@@ -68,12 +68,14 @@ pub struct EngineChoice {
     pub product: Option<EngineProduct>,
     /// The cluster, if the product is Kubernetes.
     pub cluster: ClusterChoice,
+    /// The names of an engine's containers that a command leaves out.
+    pub excluded: Vec<String>,
 }
 
 impl EngineChoice {
     /// Chooses a Kubernetes cluster.
     pub fn for_cluster(cluster: ClusterChoice) -> EngineChoice {
-        EngineChoice { host: None, product: Some(EngineProduct::Kubernetes), cluster }
+        EngineChoice { product: Some(EngineProduct::Kubernetes), cluster, ..EngineChoice::default() }
     }
 
     /// Whether it is a Kubernetes cluster.

@@ -1,47 +1,67 @@
 //! The expression language: conditions and computed values, for `filter`, `when`, `set` and `logs --where`.
 //!
-//! * Evaluation is pure and reuses its buffers.
+//! * A result depends on the event alone. Evaluation reuses its buffers.
 //! * A computation with a missing or unsuitable value gives a missing value.
-//! * A missing field makes a comparison false, including `!=` and `not in`; `not` inverts that result.
+//! * `!=` and `not in` are the opposites of `==` and `in`. A missing value equals the empty text, and fails any other test.
 //! * The parser recovers from errors, so one run reports all of them.
 //!
 //! [`parse`] has the grammar and parses, [`check`] type-checks, [`eval`] evaluates,
-//! [`requirement`] derives the texts to search for, and [`missing`] warns about missing fields.
+//! [`requirement`] derives the texts to search for, and [`field_count`] counts what evaluation finds.
 
 mod arithmetic;
 pub mod check;
 pub mod eval;
+pub mod field_count;
 pub mod field_refs;
 pub mod functions;
 pub(crate) mod json_builder;
 pub(crate) mod json_edit;
-mod missing;
-pub mod operations;
 pub mod parse;
 pub mod requirement;
 mod term;
 pub(crate) mod value;
 
 use std::ops::Range;
+use std::sync::{Arc, OnceLock};
 
 use regex::bytes::Regex;
 
 use crate::base::config::diagnostic::Severity;
 use crate::base::config::variables::TemplateText;
-use crate::base::config::{Diags, Settings};
-use crate::base::event::{Field, FieldDemand, Level, Schema};
+use crate::base::config::{Diags, Settings, units};
+use crate::base::event::field::USER;
+use crate::base::event::time_resolution::DefaultZone;
+use crate::base::event::{Event, Field, FieldDemand, Level, Nanos, Schema};
 
 pub use eval::EvalScratch;
+use field_count::{FieldCount, FieldRole};
 pub use requirement::Upstream;
 use term::{Term, TermKind};
 pub use value::{elements, plain, quantity};
 
 /// The value of `now()`. Only a command that reads a log once has it: a pipeline's results must not depend on the clock.
-static NOW: std::sync::OnceLock<crate::base::event::Nanos> = std::sync::OnceLock::new();
+static NOW: OnceLock<Nanos> = OnceLock::new();
+
+/// The zone of a reading command. Pipelines have none, and use UTC.
+static ZONE: OnceLock<DefaultZone> = OnceLock::new();
 
 /// Makes `now()` stand for this time in the expressions that are parsed later. Only the first call has an effect.
-pub fn set_now(time: crate::base::event::Nanos) {
+pub fn set_now(time: Nanos) {
     NOW.get_or_init(|| time);
+}
+
+/// Makes this the zone of the times for which an expression names none. Only the first call has an effect.
+pub fn set_zone(zone: DefaultZone) {
+    ZONE.get_or_init(|| zone);
+}
+
+/// Parses a date, or a date and a time.
+fn parse_time(text: &str) -> Option<Nanos> {
+    let time = units::parse_time(text, true)?;
+    match ZONE.get() {
+        Some(zone) if units::is_time_without_zone(text) => zone.typed_time(time),
+        _ => Some(time),
+    }
 }
 
 /// A condition on events.
@@ -71,15 +91,33 @@ impl Expr {
             .ok()
     }
 
-    /// The condition that holds if none of `conditions` does. It has no text, so it cannot be checked.
+    /// The condition that holds if all of `conditions` do. Like the next three, it has no text, so it cannot be checked.
+    pub fn all_of(conditions: Vec<Expr>) -> Expr {
+        Expr::from_node(ExprNode::And(conditions.into_iter().map(|condition| condition.root).collect()))
+    }
+
+    /// The condition that holds if any of `conditions` does.
+    pub fn any_of(conditions: Vec<Expr>) -> Expr {
+        Expr::from_node(ExprNode::Or(conditions.into_iter().map(|condition| condition.root).collect()))
+    }
+
+    /// The condition that holds if none of `conditions` does.
     pub fn none_of(conditions: Vec<Expr>) -> Expr {
-        let any = ExprNode::Or(conditions.into_iter().map(|condition| condition.root).collect());
-        Expr { root: ExprNode::Not(Box::new(any)), text: String::new() }
+        Expr::from_node(ExprNode::Not(Box::new(Expr::any_of(conditions).root)))
+    }
+
+    /// The condition that a pattern is found in a whole record's text. All searches of an expression share one text.
+    pub fn search(pattern: regex::Regex, text_of: fn(&Event<'_>) -> String) -> Expr {
+        Expr::from_node(ExprNode::Search(Box::new(RecordSearch { pattern, text_of })))
+    }
+
+    fn from_node(root: ExprNode) -> Expr {
+        Expr { root, text: String::new() }
     }
 
     /// Adds the fields that the condition reads.
     pub fn add_demand(&self, demand: &mut FieldDemand) {
-        self.root.visit_fields(&mut |name| demand.read(&name.text));
+        self.root.visit_fields(&mut |name, _| demand.read(&name.text));
     }
 
     /// The names of the fields that the expression reads, each with its location, from left to right.
@@ -87,7 +125,7 @@ impl Expr {
         let mut names = Vec::new();
         match &self.root {
             ExprNode::Is(name) if term::constant(name).is_some() => {}
-            root => root.visit_fields(&mut |name| names.push((&*name.text, name.range.clone()))),
+            root => root.visit_fields(&mut |name, _| names.push((&*name.text, name.range.clone()))),
         }
         names
     }
@@ -148,6 +186,16 @@ impl ValueExpr {
         }
     }
 
+    /// Lets `user` mean only itself, and never `user.id`.
+    pub fn without_user_alias(self) -> ValueExpr {
+        self.root.visit_fields(&mut |name, _| {
+            if &*name.text == USER {
+                name.own_name.get_or_init(|| "record.user");
+            }
+        });
+        self
+    }
+
     /// Whether every event of this schema is known to get a value.
     pub fn is_always_present(&self, schema: &Schema) -> bool {
         self.root.is_always_present(schema)
@@ -155,7 +203,7 @@ impl ValueExpr {
 
     /// Adds the fields that the expression reads.
     pub fn add_demand(&self, demand: &mut FieldDemand) {
-        self.root.visit_fields(&mut |name| demand.read(&name.text));
+        self.root.visit_fields(&mut |name, _| demand.read(&name.text));
     }
 }
 
@@ -201,29 +249,38 @@ pub(crate) enum ExprNode {
     Relate(Box<Relation>),
     /// A value; as a condition, it must be true.
     Term(Box<Term>),
+    Search(Box<RecordSearch>),
     /// A syntax error that was already reported.
     Bad,
 }
 
 impl ExprNode {
     /// Calls `visit` for each field that is read, from left to right.
-    fn visit_fields<'a>(&'a self, visit: &mut dyn FnMut(&'a FieldRef)) {
+    fn visit_fields<'a>(&'a self, visit: &mut dyn FnMut(&'a FieldRef, FieldRole)) {
         match self {
             ExprNode::Or(nodes) | ExprNode::And(nodes) => {
                 nodes.iter().for_each(|node| node.visit_fields(visit))
             }
             ExprNode::Not(node) => node.visit_fields(visit),
-            ExprNode::Exists(name) | ExprNode::Is(name) => visit(name),
-            ExprNode::Compare(compare) => visit(&compare.subject),
+            ExprNode::Exists(name) => visit(name, FieldRole::Tested),
+            ExprNode::Is(name) => visit(name, FieldRole::Read),
+            ExprNode::Compare(compare) => visit(&compare.subject, FieldRole::Read),
             ExprNode::CompareTerm(compare) => compare.subject.visit_fields(visit),
             ExprNode::Relate(relation) => {
                 relation.left.visit_fields(visit);
                 relation.right.visit_fields(visit);
             }
             ExprNode::Term(term) => term.visit_fields(visit),
-            ExprNode::Bad => {}
+            ExprNode::Search(_) | ExprNode::Bad => {}
         }
     }
+}
+
+/// A search in the text of a whole record.
+#[derive(Clone, Debug)]
+pub(crate) struct RecordSearch {
+    pattern: regex::Regex,
+    text_of: fn(&Event<'_>) -> String,
 }
 
 /// A comparison whose right side depends on the event.
@@ -241,11 +298,26 @@ pub(crate) struct FieldRef {
     pub field: Field,
     pub text: Box<str>,
     pub range: Range<usize>,
+    /// Set if somebody watches the field.
+    count: OnceLock<Arc<FieldCount>>,
+    /// The name to look up in a record, if that is not `text`.
+    own_name: OnceLock<&'static str>,
 }
 
 impl FieldRef {
     fn new(text: &str, range: Range<usize>) -> FieldRef {
-        FieldRef { field: Field::named(text), text: text.into(), range }
+        FieldRef {
+            field: Field::named(text),
+            text: text.into(),
+            range,
+            count: OnceLock::new(),
+            own_name: OnceLock::new(),
+        }
+    }
+
+    #[inline]
+    fn name_in_record(&self) -> &str {
+        self.own_name.get().map_or(&self.text, |name| name)
     }
 
     /// The name, unless it is written in backticks.
@@ -264,6 +336,19 @@ pub(crate) struct Comparison<Subject = FieldRef> {
     pub literals: Vec<Literal>,
     pub regex: Option<Regex>,
     pub finder: Option<memchr::memmem::Finder<'static>>,
+}
+
+impl<Subject> Comparison<Subject> {
+    /// The result for a missing subject, which equals the empty text.
+    fn holds_if_missing(&self) -> bool {
+        let is_empty =
+            |literal: &Literal| matches!(&literal.value, LiteralValue::Text { text, .. } if text.is_empty());
+        match self.op {
+            CompareOp::Eq | CompareOp::In => self.literals.iter().any(is_empty),
+            CompareOp::Ne | CompareOp::NotIn => !self.literals.iter().any(is_empty),
+            _ => false,
+        }
+    }
 }
 
 /// How a field is compared.
@@ -295,6 +380,11 @@ impl CompareOp {
     /// The operator as written.
     pub fn as_str(self) -> &'static str {
         self.into()
+    }
+
+    /// Whether the operator is the opposite of another, and so holds wherever that one does not.
+    pub fn is_negative(self) -> bool {
+        matches!(self, CompareOp::Ne | CompareOp::NotIn)
     }
 
     /// Whether the operator searches within text.

@@ -202,6 +202,11 @@ pub fn backend_source(engine: &EngineChoice, since: Option<Nanos>, mut settings:
         });
         ("kubernetes", own)
     } else {
+        if !engine.excluded.is_empty() {
+            let own = settings["exclude"].as_array().cloned().unwrap_or_default();
+            settings["exclude"] =
+                own.into_iter().chain(engine.excluded.iter().map(|name| json!(name))).collect();
+        }
         ("docker", json!({ "host": engine.host, "backend": engine.product.map(|product| product.as_str()) }))
     };
     let since = [("since".to_owned(), json!(since.map(time::to_rfc3339)))];

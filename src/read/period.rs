@@ -4,7 +4,8 @@ use std::ops::RangeInclusive;
 
 use serde_json::{Map, Value, json};
 
-use crate::base::config::units::parse_time_bound;
+use crate::base::config::units::{is_time_without_zone, parse_time_bound};
+use crate::base::event::time_resolution::DefaultZone;
 use crate::base::event::{Nanos, time};
 use crate::base::sorting::IntoMap as _;
 
@@ -18,16 +19,15 @@ pub struct Period {
 }
 
 impl Period {
-    /// Parses the values of `--since` and `--until`. A time without a zone is local, or UTC if `is_utc`. The error is a
-    /// usage message.
+    /// Parses the values of `--since` and `--until`. The error is a usage message.
     pub fn parse(
         since: Option<&str>,
         until: Option<&str>,
         now: Nanos,
-        is_utc: bool,
+        zone: Option<DefaultZone>,
     ) -> Result<Period, String> {
         let parse = |flag: &str, text: Option<&str>| {
-            let time = text.map(|text| parse_time_bound(text, now, is_utc));
+            let time = text.map(|text| Period::parse_bound(text, now, zone));
             time.transpose().map_err(|message| format!("{flag}: {message}"))
         };
         let period = Period { since: parse("--since", since)?, until: parse("--until", until)? };
@@ -37,6 +37,17 @@ impl Period {
                 Err(format!("--since {since} is not before --until {until}: the range is empty"))
             }
             _ => Ok(period),
+        }
+    }
+
+    /// Parses one end. A time without a zone is in `zone`, or else in this machine's.
+    pub fn parse_bound(text: &str, now: Nanos, zone: Option<DefaultZone>) -> Result<Nanos, String> {
+        match zone {
+            Some(zone) if is_time_without_zone(text) => {
+                let local = parse_time_bound(text, zone.to_local(now), true)?;
+                zone.typed_time(local).ok_or_else(|| format!("'{text}' is out of range"))
+            }
+            _ => parse_time_bound(text, now, false),
         }
     }
 
@@ -62,7 +73,7 @@ mod tests {
 
     #[test]
     fn an_empty_or_invalid_range_is_refused() {
-        let parse = |since, until| Period::parse(since, until, 3 * HOUR, true);
+        let parse = |since, until| Period::parse(since, until, 3 * HOUR, Some(DefaultZone::Fixed(0)));
         assert_eq!(parse(Some("2h"), Some("1h")), Ok(Period { since: Some(HOUR), until: Some(2 * HOUR) }));
         assert_eq!(parse(None, None), Ok(Period::default()));
         assert_eq!(

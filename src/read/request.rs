@@ -168,14 +168,6 @@ impl LogRequest {
         self.declare(|need| need.terms = SearchTerms::all([std::mem::take(&mut need.terms), terms]))
     }
 
-    /// Declares the numbers of records that the caller needs around the selected ones.
-    pub fn needs_context(self, before: usize, after: usize) -> LogRequest {
-        self.declare(|need| {
-            need.before = before;
-            need.after = after;
-        })
-    }
-
     /// Declares that the answer depends on less than the whole log. A declared field that `extract` sets overrides that.
     pub fn depends_on(self, dependence: Dependence) -> LogRequest {
         let reads_calls = self.context.question.fields.iter().any(|name| depends_on_calls(name));

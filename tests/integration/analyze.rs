@@ -570,7 +570,7 @@ fn people_read_times_in_the_zone_of_since_and_programs_in_utc() {
         ("analyze - --zone +05:00", "17:30"),
         ("analyze - --format json", "12:30"),
         ("query fields|timestamp -", "13:30:00+01:00"),
-        ("query stats|count()|by|1d -", "01:00:00+01:00"),
+        ("query stats|count()|by|1d -", "00:00:00+01:00"),
         ("query fields|timestamp - --format csv", "12:30"),
     ] {
         let words = line.split(' ').map(|word| word.replace('|', " "));

@@ -501,11 +501,11 @@ fn errors_point_into_the_argument_text() {
             .assert_stderr_contains(place);
         assert!(!done.stderr.contains("hunter"), "{}", done.stderr);
     }
-    let doubtful = mcpp(["logs", "-", "--where", "path != 'x'"]).stdin("INFO a\n").output().assert_code(0);
+    let doubtful = mcpp(["logs", "-", "--where", "severity > 3"]).stdin("INFO a\n").output().assert_code(0);
     doubtful
-        .assert_stderr_contains("[--where:1:1]")
-        .assert_stderr_contains("path != 'x'\n")
-        .assert_stderr_contains("without `path`");
+        .assert_stderr_contains("[--where:1:12]")
+        .assert_stderr_contains("severity > 3\n")
+        .assert_stderr_contains("matches no number");
 }
 
 #[test]

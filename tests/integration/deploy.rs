@@ -363,7 +363,11 @@ fn images_are_pulled_with_stored_credentials_and_restored_by_digest() {
     site.mcpp(&format!("{line} --pull")).env("DOCKER_CONFIG", credentials).output().assert_code(0);
     assert_eq!(facts(&site.container())["image"], before["image"]);
     let before = facts(&site.container());
-    site.mcpp("backup SITE -o b.tar.gz").output().assert_code(0).assert_no_stderr();
+    site.mcpp("backup SITE -o b.tar.gz")
+        .env("DOCKER_CONFIG", credentials)
+        .output()
+        .assert_code(0)
+        .assert_no_stderr();
     site.wipe();
     site.engine.cli(["rmi", &image]);
     site.mcpp("restore b.tar.gz")

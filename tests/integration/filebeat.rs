@@ -139,7 +139,7 @@ fn conditions_select_events() {
         ("not.contains.level: bug", 1),
         ("range.http.code: { gte: 500, lt: 600 }", 1),
         ("network.ip: [loopback, private]", 2),
-        ("has_fields: [http.code, agent]", 1),
+        ("has_fields: [http.code, input]", 1),
         ("or: [equals.n: 7, and: [regexp.level: '^in', regexp.tags: '^b$', contains.tags: a]]", 1),
     ] {
         let processors = format!("drop_event.when: {{ {condition} }}, include_fields.fields: [n]");
@@ -842,6 +842,10 @@ fn rename_and_copy_fields_overwrite_nothing() {
             json!([{ "a": 1, "b": 2, "c": 3, "error": error("copy") }, { "a": 1, "b": 1, "c": 3, "d": 3 }]),
         ),
         (
+            "rename.fields: [{ from: a, to: b }, { from: c, to: b }]".to_owned(),
+            json!([{ "a": 1, "b": 2, "c": 3, "error": error("rename") }, { "a": 1, "c": 3, "error": error("rename") }]),
+        ),
+        (
             "rename.fields: [{ from: c, to: e }, { from: a, to: c }]".to_owned(),
             json!([{ "b": 2, "c": 1, "e": 3 }, { "c": 1, "e": 3 }]),
         ),
@@ -851,5 +855,28 @@ fn rename_and_copy_fields_overwrite_nothing() {
             expected,
             "{processor}"
         );
+    }
+}
+
+/// The truth is the order of the setups in `Create`.
+#[test]
+fn the_processors_of_an_input_run_before_the_host_and_the_agent_are_added() {
+    let log = "{\"n\":1}\n{\"n\":2,\"host\":\"shop\"}\n";
+    for (processor, expected) in [
+        ("drop_event.when.has_fields: [agent.name]", json!([["own", "own", null], ["own", "own", null]])),
+        ("drop_fields.fields: [host, agent]", json!([["own", "own", null], ["own", "own", null]])),
+        (
+            "rename: { fields: [{ from: host, to: vhost }], ignore_missing: true }",
+            json!([["own", "own", null], ["own", "own", "shop"]]),
+        ),
+        (
+            "add_fields: { target: host, fields.name: set, when.equals.n: 1 }",
+            json!([["own", "set", null], ["own", "own", null]]),
+        ),
+    ] {
+        let (found, _) =
+            documents(&format!("json.keys_under_root: true, processors: [{processor}]"), "", log);
+        let names = found.iter().map(|one| json!([one["agent"]["name"], one["host"]["name"], one["vhost"]]));
+        assert_eq!(Value::from_iter(names), expected, "{processor}");
     }
 }

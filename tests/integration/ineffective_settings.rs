@@ -46,7 +46,6 @@ fn check_warns_about_stages() {
             "set: { user: sha256(user) }; parse: json",
         ),
         ("one key, not a path", "redact: { names: [user.email] }", "redact: { names: [email] }"),
-        ("write `not lower(path) ==", "filter: lower(path) != '/'", "filter: not lower(path) == '/'"),
         ("write `record.host`", "filter: host == 'a'", "filter: record.host == 'a'"),
         ("add it to `keep`", "keep: level; filter: status == 500", "keep: status; filter: status == 500"),
         ("no row with a key", &lookup("header"), &lookup("good")),

@@ -339,10 +339,10 @@ fn the_format_table_is_text() {
 }
 
 #[test]
-fn logs_shows_times_in_a_named_zone_and_says_how_a_bound_is_read() {
-    let run = mcpp(["logs", "-", "--zone", "Asia/Tokyo", "--since", "2026-03-10T12:05"]).env("TZ", "UTC");
-    let output = run.stdin(log()).output().assert_stderr_contains("2026-03-10 21:05 in Asia/Tokyo");
-    assert!(output.text().contains("21:05:00"), "{}", output.text());
+fn logs_shows_times_and_reads_a_bound_in_a_named_zone() {
+    let run = mcpp(["logs", "-", "--zone", "Asia/Tokyo", "--since", "2026-03-10T21:05"]).env("TZ", "UTC");
+    let output = run.stdin(log()).output().assert_no_stderr();
+    assert!(output.text().lines().nth(1).unwrap().contains("21:05:00"), "{}", output.text());
 }
 
 #[test]

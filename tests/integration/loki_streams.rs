@@ -16,6 +16,7 @@ use crate::harness::{export, loki, mcpp, otlp, read_dead_letters, test_dir, writ
 
 const HOUR: Nanos = 60 * MINUTE;
 const MAX_LINE: usize = 500;
+const STREAM_LIMIT: &str = "maximum active stream limit exceeded when trying to create stream";
 
 type Stream = (String, Vec<(Nanos, String)>);
 
@@ -26,6 +27,10 @@ struct Tenant {
     pushes: usize,
     /// The push with this number is stored, but answered with 503.
     lost_answer: Option<usize>,
+    /// Further streams are refused until the push with the second number.
+    stream_limit: Option<(usize, usize)>,
+    /// The pushes before this number are answered as for a blocked tenant.
+    blocked_until: usize,
 }
 
 fn time(nanos: Nanos, format: &str) -> String {
@@ -42,13 +47,22 @@ impl Tenant {
         if streams.is_empty() {
             return HttpReply::Full(422, vec![], b"error at least one valid stream is required".to_vec());
         }
+        if self.pushes < self.blocked_until {
+            self.pushes += 1;
+            return HttpReply::Full(260, vec![], b"ingestion blocked for user fake".to_vec());
+        }
         for (name, mut entries) in streams {
             entries.retain(|(at, line)| {
                 let error = validate(&name, *at, line, now);
                 invalid.extend(error.clone());
                 error.is_none()
             });
-            if !entries.is_empty() {
+            let is_full = self
+                .stream_limit
+                .is_some_and(|(most, until)| self.newest.len() >= most && self.pushes < until);
+            if is_full && !self.newest.contains_key(&name) {
+                of_last_stream = Some(STREAM_LIMIT.to_owned());
+            } else if !entries.is_empty() {
                 of_last_stream = self.ingest(&name, &entries);
             }
         }
@@ -58,6 +72,7 @@ impl Tenant {
         let of_distributor = if invalid.len() > 1 { Some(counted.join("; ")) } else { invalid.pop() };
         match of_last_stream.or(of_distributor) {
             _ if self.lost_answer == Some(self.pushes) => HttpReply::status(503),
+            Some(error) if error == STREAM_LIMIT => HttpReply::Full(429, vec![], error.into_bytes()),
             Some(error) => HttpReply::Full(400, vec![], error.into_bytes()),
             None => HttpReply::status(204),
         }
@@ -230,6 +245,35 @@ fn a_push_whose_answer_is_lost_leaves_no_dead_letters() {
             2000,
         );
         situation.assert_law(&format!("answer {lost_answer}"));
+        assert_eq!(situation.dead_letters.len(), 0);
+    }
+}
+
+#[test]
+fn a_tenant_that_is_blocked_or_has_too_many_streams_loses_nothing() {
+    for is_otlp in [false, true] {
+        let (mut situation, now) = (Situation::new(is_otlp), unix_now());
+        let lines = |services: &[usize]| {
+            Vec::from_iter(services.iter().map(|&service| Line {
+                time: now - MINUTE,
+                service,
+                is_too_long: false,
+            }))
+        };
+        situation.send(lines(&[0, 0, 1, 1]).into_iter(), 2000);
+
+        // After a restart, the refused stream precedes those that Loki has.
+        for (services, is_blocked) in
+            [(vec![2, 0, 1], false), (Vec::from_iter(0..50), false), (vec![0], true)]
+        {
+            {
+                let mut tenant = situation.tenant.lock().unwrap();
+                tenant.stream_limit = Some((tenant.newest.len(), tenant.pushes + 3));
+                tenant.blocked_until = if is_blocked { tenant.pushes + 1 } else { 0 };
+            }
+            situation.send(lines(&services).into_iter(), 2000);
+            situation.assert_law(&format!("{services:?}"));
+        }
         assert_eq!(situation.dead_letters.len(), 0);
     }
 }

@@ -15,6 +15,7 @@ mod bundle;
 mod causes;
 mod collector;
 mod commands;
+mod conditions;
 mod config_errors;
 mod conformance;
 mod conversation;

@@ -245,6 +245,11 @@ pub fn parse_time(text: &str, utc: bool) -> Option<i64> {
     }
 }
 
+/// Whether a text is a date, a date and a time, or a time of day, and names no zone.
+pub fn is_time_without_zone(text: &str) -> bool {
+    text.contains([':', '-']) && split_zone(text.trim()).1.is_none()
+}
+
 /// Splits a trailing `Z`, `+01:00` or `-0500` off a time.
 fn split_zone(text: &str) -> (&str, Option<String>) {
     if let Some(body) = text.strip_suffix(['Z', 'z']) {

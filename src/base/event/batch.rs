@@ -681,6 +681,7 @@ impl Batch {
                 self.assigned_value(row, field)
             }
             None if name == super::field::FILE => Value::Text(self.partition.name.as_bytes()),
+            None if name == super::field::USER => self.own_value(r, super::field::USER_ID.as_bytes()),
             None if field.is_export_key() => {
                 match super::field::exported_as(name).map(|field| self.assigned_value(row, field)) {
                     Some(Value::Duration(nanos)) => Value::Float(nanos as f64 / 1e6),

@@ -103,6 +103,12 @@ pub const PATTERN: &str = "pattern";
 /// The name of the log that a record was read from: a file's path, `stdin`, or a container's name.
 pub const FILE: &str = "@file";
 
+/// Stands for [`USER_ID`] in a record that has no value of this name.
+pub const USER: &str = "user";
+
+/// The name under which a relay logs the caller.
+pub const USER_ID: &str = "user.id";
+
 /// Prefix of container label fields.
 pub const LABEL_PREFIX: &str = "labels.";
 

@@ -1,6 +1,22 @@
 //! The finding whether a log's zoneless times are local or UTC.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use serde::{Deserialize, Serialize};
+
+static ASSUMES_LOCAL_TIMES: AtomicBool = AtomicBool::new(false);
+
+/// Makes this process take zoneless times for local, unless the present time shows that they are UTC. A file, its copy and
+/// a pipe have that in common, so a reading command finds the same times in all of them.
+pub fn assume_local_times() {
+    ASSUMES_LOCAL_TIMES.store(true, Ordering::Relaxed);
+}
+
+/// See [`assume_local_times`].
+#[inline]
+pub fn assumes_local_times() -> bool {
+    ASSUMES_LOCAL_TIMES.load(Ordering::Relaxed)
+}
 
 /// The zone that puts a log's zoneless times near the moment at which they were written.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -9,7 +25,7 @@ pub enum LogZone {
     /// No such time was seen, or this machine's zone is UTC.
     #[default]
     Unknown,
-    /// No zone has fitted so far, so the times are taken for UTC.
+    /// No zone has fitted so far, so a pipeline takes the times for UTC.
     Neither,
     /// Both zones have fitted, as in London's winter.
     Either,

@@ -4,9 +4,6 @@ use std::sync::LazyLock;
 
 use super::field::{Field, FieldType, KNOWN, PATTERN};
 
-/// Maximum number of required fields. They only suppress warnings, and every stage copies them.
-const MAX_REQUIRED: usize = 128;
-
 /// Whether every event has the field.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Presence {
@@ -73,8 +70,6 @@ pub struct Schema {
     labels: Option<SchemaField>,
     /// Removed fields, each with the kind of the stage that removed it.
     removed: Vec<(Field, &'static str)>,
-    /// Fields that are always present because a filter dropped the events without them.
-    required: Vec<Field>,
 }
 
 impl Schema {
@@ -108,7 +103,6 @@ impl Schema {
                 .or(other.lost_by_joining),
             labels: self.labels.clone().or_else(|| other.labels.clone()),
             removed: self.removed.iter().filter(|(field, _)| other.is_removed(*field)).copied().collect(),
-            required: self.required.iter().filter(|field| other.required.contains(field)).copied().collect(),
         };
         both.fields.extend(self.iter().map(|field| other.widen(field)));
         let only_other = other.iter().filter(|field| self.iter().all(|own| own.field != field.field));
@@ -164,18 +158,6 @@ impl Schema {
         !self.removed.is_empty() && self.removed_by(field.name()).is_some()
     }
 
-    /// Declares the field as always present from here on.
-    pub fn require(&mut self, field: Field) {
-        if self.required.len() < MAX_REQUIRED && !self.required.contains(&field) {
-            self.required.push(field);
-        }
-    }
-
-    /// Fields that are always present because a filter dropped the events without them.
-    pub fn required(&self) -> &[Field] {
-        &self.required
-    }
-
     /// Marks the records as parsed, which restores all their own fields.
     pub fn mark_parsed(&mut self) {
         (self.parsed, self.partly_parsed) = (true, false);
@@ -207,7 +189,6 @@ impl Schema {
             self.edited_by = Some(by);
         }
         self.fields.retain(|f| f.field != field);
-        self.required.retain(|required| *required != field);
         self.removed.push((field, by));
     }
 

@@ -18,7 +18,7 @@ use std::sync::LazyLock;
 use chrono::{DateTime, Datelike, LocalResult, Offset, TimeZone};
 use serde::{Deserialize, Serialize};
 
-use crate::base::event::log_zone::LogZone;
+use crate::base::event::log_zone::{LogZone, assumes_local_times};
 use crate::base::event::{Batch, DAY, MINUTE, NO_TIME, Nanos, OutputStream, Row, SECOND};
 use crate::base::lexer::date_order::DateOrders;
 use crate::base::lexer::timestamp::{LineTime, NumericDate, midnight};
@@ -95,7 +95,7 @@ pub struct ZoneState {
     /// The zone of the log, for lines without an engine time.
     #[serde(default, skip_serializing_if = "LogZone::is_unknown")]
     pub log_zone: LogZone,
-    /// A time was taken for UTC although no zone fits the log.
+    /// A time has got a zone although none fits the log.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub guessed_zone: bool,
 }
@@ -104,7 +104,11 @@ impl LogZone {
     /// The zone in which to read the times, unless that is UTC.
     #[inline]
     pub fn to_zone(self) -> Option<DefaultZone> {
-        if self == LogZone::Local { Some(*LOCAL_ZONE) } else { None }
+        match self {
+            LogZone::Local => Some(*LOCAL_ZONE),
+            LogZone::Neither | LogZone::Either if assumes_local_times() => Some(*LOCAL_ZONE),
+            _ => None,
+        }
     }
 }
 
@@ -260,6 +264,11 @@ impl DefaultZone {
         named.or(configured)
     }
 
+    /// Converts a local time that a user has typed, given as if it were UTC. A repeated hour is the later one.
+    pub fn typed_time(self, local: Nanos) -> Option<Nanos> {
+        local.checked_abs()?.checked_add(DAY).map(|_| self.to_utc(local, Nanos::MAX))
+    }
+
     /// Converts a local time (given as if it were UTC) to UTC. The arrival time `engine` resolves ambiguous times.
     pub fn to_utc(self, local: Nanos, engine: Nanos) -> Nanos {
         let zone = match self {
@@ -331,7 +340,10 @@ pub fn resolve(
     state.warm = true;
     let is_complete = matches!(time, LineTime::Known(_) | LineTime::Local(_) | LineTime::Unordered(..));
     state.partial |= !is_complete;
-    let zone = if engine == NO_TIME && zone.is_none() { state.log_zone.to_zone() } else { zone };
+    let needs_log_zone = engine == NO_TIME && zone.is_none();
+    let zone = if needs_log_zone { state.log_zone.to_zone() } else { zone };
+    state.guessed_zone |=
+        needs_log_zone && state.log_zone == LogZone::Neither && !matches!(time, LineTime::Known(_));
     let found = match time {
         LineTime::Known(t) => Some(t),
         LineTime::Local(local) => Some(to_utc(local, engine, zone, state)),
@@ -453,10 +465,7 @@ fn reference(
 fn to_utc(local: Nanos, engine: Nanos, zone: Option<DefaultZone>, state: &mut ZoneState) -> Nanos {
     match zone {
         Some(zone) => zone.to_utc(local, engine),
-        None if engine == NO_TIME => {
-            state.guessed_zone |= state.log_zone == LogZone::Neither;
-            local
-        }
+        None if engine == NO_TIME => local,
         None if state.is_shipped => {
             local.saturating_sub(i64::from(shipped_offset(local, engine, state)) * QUARTER)
         }

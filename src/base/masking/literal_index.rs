@@ -97,25 +97,25 @@ impl<T: Copy + PartialEq> LiteralIndex<T> {
     fn next_candidates(&self, text: &[u8], first: usize) -> (usize, [u8; STEP]) {
         let mut rest = &text[first..];
         while let Some(block) = rest.first_chunk() {
-            if self.has_candidate(block) {
-                return (text.len() - rest.len(), self.buckets_at(block));
+            let slots = slots(block);
+            if self.has_candidate(&slots) {
+                return (text.len() - rest.len(), self.buckets_at(&slots));
             }
             rest = &rest[STEP..];
         }
 
         let mut last = [0; STEP + 3];
         last[..rest.len()].copy_from_slice(rest);
-        (text.len() - rest.len(), self.buckets_at(&last))
+        (text.len() - rest.len(), self.buckets_at(&slots(&last)))
     }
 
     #[inline(always)]
-    fn has_candidate(&self, block: &[u8; STEP + 3]) -> bool {
-        slots(block).as_flattened().iter().fold(0, |any, slot| any | self.table[usize::from(*slot)]) != 0
+    fn has_candidate(&self, slots: &BlockSlots) -> bool {
+        slots.as_flattened().iter().fold(0, |any, slot| any | self.table[usize::from(*slot)]) != 0
     }
 
     #[inline(never)]
-    fn buckets_at(&self, block: &[u8; STEP + 3]) -> [u8; STEP] {
-        let slots = slots(block);
+    fn buckets_at(&self, slots: &BlockSlots) -> [u8; STEP] {
         std::array::from_fn(|at| self.table[usize::from(slots[at % 2][at / 2])])
     }
 
@@ -162,8 +162,10 @@ fn slot(bytes: [u8; 3]) -> usize {
 }
 
 /// The [`slot`] of each even offset, and of each odd one.
+type BlockSlots = [[u16; STEP / 2]; 2];
+
 #[inline(always)]
-fn slots(block: &[u8; STEP + 3]) -> [[u16; STEP / 2]; 2] {
+fn slots(block: &[u8; STEP + 3]) -> BlockSlots {
     dispatch!(Level::baseline(), simd => [0, 1].map(|first| {
         let hash = |at: usize, mask, factor: u16| {
             let pairs: u16x8<_> = u8x16::from_slice(simd, &block[at..at + STEP]).bitcast();

@@ -4,11 +4,9 @@
 mod doubt;
 mod error_mark;
 mod gate_calls;
-mod gate_fields;
 mod gate_fragments;
 mod level_evidence;
 mod loss_marks;
-mod name_likeness;
 mod row_account;
 mod tally;
 
@@ -24,7 +22,6 @@ use crate::pipeline::expr::Expr;
 use crate::pipeline::stages::watch::StepWatch;
 use gate_calls::CallWatch;
 pub use gate_calls::UnseenSignal;
-use gate_fields::FieldWatch;
 use gate_fragments::FragmentWatch;
 pub use row_account::RowAccount;
 use row_account::RowTotals;
@@ -38,7 +35,7 @@ pub struct InputWatch {
     steps: StepWatch,
     seen: Mutex<Seen>,
     tally: Tally,
-    gate_fields: FieldWatch,
+    gate_fields: StepWatch,
     gate_calls: CallWatch,
     gate_fragments: FragmentWatch,
 }
@@ -58,7 +55,7 @@ impl InputWatch {
         InputWatch {
             steps,
             seen: Mutex::default(),
-            gate_fields: question.check.as_ref().map(FieldWatch::new).unwrap_or_default(),
+            gate_fields: question.check.as_ref().map(StepWatch::for_gate).unwrap_or_default(),
             gate_calls: question.check.as_ref().map(CallWatch::new).unwrap_or_default(),
             gate_fragments: FragmentWatch::default(),
             tally: Tally::new(question),
@@ -160,7 +157,7 @@ impl InputWatch {
 
     /// The reasons in the records why the question's check may have missed one, each with its remedy.
     pub fn gate_obstacles(&self) -> Vec<String> {
-        let mut obstacles = self.gate_fields.obstacles();
+        let mut obstacles = self.gate_fields.gate_obstacles();
         if self.doubts_check() {
             obstacles.push("a record that was not understood may match".to_owned());
         }

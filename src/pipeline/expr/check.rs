@@ -73,7 +73,7 @@ impl TypeChecker<'_> {
                     "compare it, as in level >= WARN or message contains \"text\"",
                 );
             }
-            ExprNode::Bad => {}
+            ExprNode::Search(_) | ExprNode::Bad => {}
         }
     }
 }

@@ -7,7 +7,7 @@ use super::functions::{Invocation, MAX_ARGUMENTS, Parameter};
 use super::term::{FunctionCall, Selector, Term, TermKind, joins_text};
 use super::value::{elements, order, order_quantities, order_values, plain, within_limit};
 use super::{CompareOp, Comparison, Expr, ExprNode, FieldRef, Literal, LiteralValue, Relation, ValueExpr};
-use crate::base::event::field::exported_as;
+use crate::base::event::field::{USER, USER_ID, exported_as};
 use crate::base::event::{Batch, Event, Field, Value, escape, json};
 use crate::base::lexer::encoding::searchable;
 use crate::base::text::ndjson::hex_digits;
@@ -19,6 +19,8 @@ use crate::pipeline::expr::json_builder::JsonBuilder;
 pub struct EvalScratch {
     text: Vec<u8>,
     operands: Vec<EvalScratch>,
+    /// The text that the searches of the current row share.
+    searched: Option<String>,
 }
 
 impl EvalScratch {
@@ -52,34 +54,18 @@ impl ValueExpr {
 impl Expr {
     /// Whether a row satisfies the condition.
     pub fn eval(&self, batch: &Batch, row: usize, scratch: &mut EvalScratch) -> bool {
+        scratch.searched = None;
         eval_node(&self.root, batch, row, scratch)
     }
 
-    /// For a single comparison: whether both sides have values, of types that can be compared.
-    pub fn can_compare(&self, batch: &Batch, row: usize) -> bool {
-        let event = Event { batch, index: row };
-        let mut scratch = EvalScratch::default();
-        match &self.root {
-            ExprNode::Compare(compare) => {
-                plain(exported_value(compare, batch, row), &mut scratch.text)
-                    .is_some_and(|value| fits_literals(value, compare))
-                    || fits_literals(value_of(&compare.subject, batch, row), compare)
-            }
-            ExprNode::CompareTerm(compare) => eval_term(&compare.subject, event, &mut scratch)
-                .is_some_and(|value| fits_literals(value, compare)),
-            ExprNode::Relate(relation)
-                if relation.op.is_textual() || matches!(relation.op, CompareOp::In | CompareOp::NotIn) =>
-            {
-                eval_relation(relation, event, &mut scratch).is_some()
-            }
-            ExprNode::Relate(relation) => {
-                let (_, [left, right]) = scratch.split();
-                let sides =
-                    eval_term(&relation.left, event, left).zip(eval_term(&relation.right, event, right));
-                sides.is_some_and(|(left, right)| order_values(left, right).is_some())
-            }
-            _ => true,
-        }
+    /// Whether the evaluation for a row gets as far as a field that `is_wanted`.
+    pub fn reaches(
+        &self,
+        event: Event<'_>,
+        scratch: &mut EvalScratch,
+        is_wanted: &dyn Fn(Field) -> bool,
+    ) -> bool {
+        reaches(&self.root, event, scratch, is_wanted)
     }
 
     /// Like [`Expr::eval`], in three-valued logic: `None` if the result depends on a missing value.
@@ -88,17 +74,31 @@ impl Expr {
     }
 }
 
-fn fits_literals<S>(value: Value<'_>, compare: &Comparison<S>) -> bool {
-    if compare.op.is_textual() {
-        return matches!(value, Value::Text(_) | Value::Json(_));
-    }
-    compare.literals.iter().any(|literal| match (value, &literal.value) {
-        // A list or an object is compared as its JSON, which equals no word.
-        (Value::Json([bracket @ (b'[' | b'{'), ..]), LiteralValue::Text { text, .. }) => {
-            text.first().is_none_or(|first| first == bracket)
+fn reaches(
+    node: &ExprNode,
+    event: Event<'_>,
+    scratch: &mut EvalScratch,
+    is_wanted: &dyn Fn(Field) -> bool,
+) -> bool {
+    match node {
+        ExprNode::Or(nodes) | ExprNode::And(nodes) => {
+            for operand in nodes {
+                if reaches(operand, event, scratch, is_wanted) {
+                    return true;
+                }
+                if eval_node(operand, event.batch, event.index, scratch) == matches!(node, ExprNode::Or(_)) {
+                    break;
+                }
+            }
+            false
         }
-        (value, literal) => order(value, literal).is_some(),
-    })
+        ExprNode::Not(node) => reaches(node, event, scratch, is_wanted),
+        _ => {
+            let mut is_reached = false;
+            node.visit_fields(&mut |name, _| is_reached |= is_wanted(name.field));
+            is_reached
+        }
+    }
 }
 
 fn decide_node(node: &ExprNode, event: Event<'_>, scratch: &mut EvalScratch) -> Option<bool> {
@@ -110,8 +110,10 @@ fn decide_node(node: &ExprNode, event: Event<'_>, scratch: &mut EvalScratch) -> 
             return if results.contains(&decisive) { decisive } else { opposite };
         }
         ExprNode::Not(node) => return decide_node(node, event, scratch).map(|holds| !holds),
-        ExprNode::Relate(relation) => return eval_relation(relation, event, scratch),
-        ExprNode::Exists(_) | ExprNode::Bad => true,
+        ExprNode::Relate(relation) => {
+            [&relation.left, &relation.right].iter().all(|side| eval_term(side, event, scratch).is_some())
+        }
+        ExprNode::Exists(_) | ExprNode::Search(_) | ExprNode::Bad => true,
         ExprNode::Is(name) => value_of(name, event.batch, event.index) != Value::Missing,
         ExprNode::Compare(compare) if compare.subject.field == Field::ID => true,
         ExprNode::Compare(compare) => value_of(&compare.subject, event.batch, event.index) != Value::Missing,
@@ -126,28 +128,50 @@ fn eval_node(node: &ExprNode, batch: &Batch, row: usize, scratch: &mut EvalScrat
         ExprNode::Or(nodes) => nodes.iter().any(|node| eval_node(node, batch, row, scratch)),
         ExprNode::And(nodes) => nodes.iter().all(|node| eval_node(node, batch, row, scratch)),
         ExprNode::Not(node) => !eval_node(node, batch, row, scratch),
-        ExprNode::Exists(name) => batch.has_value(row, name.field, &name.text),
+        ExprNode::Exists(name) => {
+            let exists = batch.has_value(row, name.field, name.name_in_record());
+            name.count.get().inspect(|count| count.note(exists));
+            exists
+        }
         ExprNode::Is(name) => match value_of(name, batch, row) {
             Value::Bool(is) => is,
             Value::Text(text) | Value::Escaped(text) => text == b"true",
             _ => false,
         },
         ExprNode::Compare(compare) if compare.subject.field == Field::ID => {
-            eval_comparison(Value::Text(&hex_digits(Event { batch, index: row }.id())), compare, scratch)
-        }
-        ExprNode::Compare(compare) if compare.subject.field.is_export_key() => {
-            eval_comparison(exported_value(compare, batch, row), compare, scratch)
+            let id = hex_digits(Event { batch, index: row }.id());
+            eval_comparison(Value::Text(&id), compare, scratch).unwrap_or(compare.op.is_negative())
         }
         ExprNode::Compare(compare) => {
-            eval_comparison(value_of(&compare.subject, batch, row), compare, scratch)
+            let value = compared_value(compare, batch, row);
+            eval_comparison(value, compare, scratch).unwrap_or_else(|| {
+                compare
+                    .subject
+                    .count
+                    .get()
+                    .inspect(|count| count.note_other_type(value, wants_quantity(compare)));
+                compare.op.is_negative()
+            })
         }
         ExprNode::CompareTerm(compare) => {
-            let (_, [subject, rest]) = scratch.split();
-            eval_term(&compare.subject, Event { batch, index: row }, subject)
-                .is_some_and(|value| eval_comparison(value, compare, rest))
+            let (event, (_, [subject, rest])) = (Event { batch, index: row }, scratch.split());
+            let value = eval_term(&compare.subject, event, subject).unwrap_or(Value::Missing);
+            let holds = eval_comparison(value, compare, rest);
+            if holds.is_none() || value == Value::Missing && wants_quantity(compare) {
+                note_other_type(&[&compare.subject], event, wants_quantity(compare));
+            }
+            holds.unwrap_or(compare.op.is_negative())
         }
         ExprNode::Relate(relation) => {
-            eval_relation(relation, Event { batch, index: row }, scratch) == Some(true)
+            let event = Event { batch, index: row };
+            eval_relation(relation, event, scratch).unwrap_or_else(|| {
+                note_other_type(&[&relation.left, &relation.right], event, true);
+                relation.op.is_negative()
+            })
+        }
+        ExprNode::Search(search) => {
+            let text = scratch.searched.get_or_insert_with(|| (search.text_of)(&Event { batch, index: row }));
+            search.pattern.is_match(text)
         }
         ExprNode::Term(term) => {
             matches!(
@@ -159,13 +183,51 @@ fn eval_node(node: &ExprNode, batch: &Batch, row: usize, scratch: &mut EvalScrat
     }
 }
 
+#[inline]
 fn value_of<'a>(name: &FieldRef, batch: &'a Batch, row: usize) -> Value<'a> {
-    batch.value_named(row, name.field, &name.text)
+    let value = batch.value_named(row, name.field, name.name_in_record());
+    name.count.get().inspect(|count| count.note(!matches!(value, Value::Missing)));
+    value
 }
 
-fn eval_comparison<S>(value: Value<'_>, compare: &Comparison<S>, scratch: &mut EvalScratch) -> bool {
+#[inline]
+fn compared_value<'a>(compare: &Comparison<FieldRef>, batch: &'a Batch, row: usize) -> Value<'a> {
+    if compare.subject.field.is_export_key() {
+        return exported_value(compare, batch, row);
+    }
+    match value_of(&compare.subject, batch, row) {
+        object @ Value::Json([b'{', ..]) if &*compare.subject.text == USER && !compare.op.is_textual() => {
+            Some(batch.value(row, Field::named(USER_ID))).filter(|id| *id != Value::Missing).unwrap_or(object)
+        }
+        value => value,
+    }
+}
+
+fn wants_quantity<S>(compare: &Comparison<S>) -> bool {
+    use LiteralValue::{Duration, Float, Int, Size};
+    compare.literals.iter().all(|literal| matches!(literal.value, Int(_) | Float(_) | Duration(_) | Size(_)))
+}
+
+/// Counts a comparison that has failed although the event has all of its fields. The first watched one takes the blame.
+#[cold]
+fn note_other_type(sides: &[&Term], event: Event<'_>, wants_quantity: bool) {
+    let (mut blamed, mut has_all) = (None, true);
+    for side in sides {
+        side.visit_fields(&mut |name, _| {
+            let value = event.batch.value_named(event.index, name.field, &name.text);
+            has_all &= value != Value::Missing;
+            blamed = blamed.or(name.count.get().map(|count| (count, value)));
+        });
+    }
+    if let Some((count, value)) = blamed.filter(|_| has_all) {
+        count.note_other_type(value, wants_quantity);
+    }
+}
+
+/// `None` if the value is of a type that the literals cannot be compared with.
+fn eval_comparison<S>(value: Value<'_>, compare: &Comparison<S>, scratch: &mut EvalScratch) -> Option<bool> {
     let value = match value {
-        Value::Missing => return false,
+        Value::Missing => return Some(compare.holds_if_missing()),
         Value::Escaped(text) if memchr::memchr(b'\\', text).is_some() => {
             scratch.text.clear();
             escape::unescape_into(text, &mut scratch.text);
@@ -175,22 +237,30 @@ fn eval_comparison<S>(value: Value<'_>, compare: &Comparison<S>, scratch: &mut E
         other => other,
     };
     if compare.op.is_textual() {
-        let (Value::Text(text) | Value::Json(text)) = value else {
-            return false;
-        };
-        return matches_text(text, compare);
+        let (Value::Text(text) | Value::Json(text)) = value else { return None };
+        return Some(matches_text(text, compare));
     }
-    let mut orders = compare.literals.iter().map(|literal| order(value, &literal.value));
-    match compare.op {
-        CompareOp::In => orders.any(|order| order == Some(Ordering::Equal)),
-        CompareOp::NotIn => orders.all(|order| order != Some(Ordering::Equal)),
-        op @ (CompareOp::Eq | CompareOp::Ne) => satisfies(op, orders.next().flatten()),
-        op => {
-            let of_texts =
-                compare.literals.first().and_then(|first| order_quantities(value, first.value.as_value()));
-            satisfies(op, of_texts.or_else(|| orders.next().flatten()))
+    if !matches!(compare.op, CompareOp::Eq | CompareOp::Ne | CompareOp::In | CompareOp::NotIn) {
+        let literal = &compare.literals.first()?.value;
+        let order = order_quantities(value, literal.as_value()).or_else(|| order(value, literal))?;
+        return Some(satisfies(compare.op, order));
+    }
+
+    let mut is_comparable = false;
+    for literal in &compare.literals {
+        match (order(value, &literal.value), &literal.value) {
+            (Some(Ordering::Equal), _) => return Some(!compare.op.is_negative()),
+            // A list or an object is compared as its JSON, which equals no word. Any other value can differ from a word.
+            (_, LiteralValue::Text { text, .. }) => {
+                is_comparable |= match (value, text.first()) {
+                    (Value::Json([bracket @ (b'[' | b'{'), ..]), Some(first)) => first == bracket,
+                    _ => true,
+                }
+            }
+            (order, _) => is_comparable |= order.is_some(),
         }
     }
+    is_comparable.then_some(compare.op.is_negative())
 }
 
 /// The subject of a comparison that uses a name of the JSON output, whose milliseconds also compare with a duration.
@@ -210,9 +280,7 @@ fn exported_value<'a>(compare: &Comparison<FieldRef>, batch: &'a Batch, row: usi
     millis.map_or(value, |millis| Value::Duration((millis * 1e6).round() as i64))
 }
 
-pub(super) fn satisfies(op: CompareOp, order: Option<Ordering>) -> bool {
-    // Values that cannot be compared are unequal, and neither less nor greater.
-    let Some(order) = order else { return op == CompareOp::Ne };
+pub(super) fn satisfies(op: CompareOp, order: Ordering) -> bool {
     match op {
         CompareOp::Eq => order.is_eq(),
         CompareOp::Ne => order.is_ne(),
@@ -239,6 +307,7 @@ fn matches_text<S>(text: &[u8], compare: &Comparison<S>) -> bool {
     }
 }
 
+/// `None` if the sides cannot be compared.
 #[inline(never)]
 fn eval_relation(relation: &Relation, event: Event<'_>, scratch: &mut EvalScratch) -> Option<bool> {
     let (buffer, [left, right]) = scratch.split();
@@ -251,20 +320,23 @@ fn eval_relation(relation: &Relation, event: Event<'_>, scratch: &mut EvalScratc
             _ => memchr::memmem::find(text, part).is_some(),
         });
     }
-    let (left, right) = (eval_term(&relation.left, event, left)?, eval_term(&relation.right, event, right)?);
+
+    let (left, right) = (eval_term(&relation.left, event, left), eval_term(&relation.right, event, right));
+    let empty = Value::Text(b"");
     match relation.op {
-        CompareOp::In | CompareOp::NotIn => {}
-        // The version 1.10 is not 1.1.
-        op @ (CompareOp::Eq | CompareOp::Ne) => return Some(satisfies(op, order_values(left, right))),
-        op => {
-            return Some(satisfies(op, order_quantities(left, right).or_else(|| order_values(left, right))));
+        CompareOp::In | CompareOp::NotIn => {
+            let found = elements(right?)?.any(|element| {
+                let element = plain(Value::Json(element), buffer).unwrap_or(empty);
+                order_values(left.unwrap_or(empty), element) == Some(Ordering::Equal)
+            });
+            Some(found != relation.op.is_negative())
         }
+        // The version 1.10 is not 1.1.
+        op @ (CompareOp::Eq | CompareOp::Ne) => {
+            Some(satisfies(op, order_values(left.unwrap_or(empty), right.unwrap_or(empty))?))
+        }
+        op => Some(satisfies(op, order_quantities(left?, right?).or_else(|| order_values(left?, right?))?)),
     }
-    let found = elements(right)?.any(|element| {
-        plain(Value::Json(element), buffer).and_then(|element| order_values(left, element))
-            == Some(Ordering::Equal)
-    });
-    Some(found == (relation.op == CompareOp::In))
 }
 
 fn eval_term<'a>(term: &'a Term, event: Event<'a>, scratch: &'a mut EvalScratch) -> Option<Value<'a>> {

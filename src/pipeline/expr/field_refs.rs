@@ -61,6 +61,11 @@ pub fn no_field(name: &str) -> String {
     format!("no field `{name}`")
 }
 
+/// The same for a value that is one word, and so names a field.
+pub fn unquoted_word(name: &str) -> String {
+    format!("is `{name}` a field, or a text that lacks its quotes?")
+}
+
 /// Characters that occur in conditions but not in field names.
 const CONDITION_CHARS: [char; 9] = ['<', '>', '=', '!', '(', ')', '*', ',', '`'];
 

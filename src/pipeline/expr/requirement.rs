@@ -47,7 +47,7 @@ fn of_node(node: &ExprNode, upstream: Upstream<'_>) -> Requirement {
         }
         ExprNode::Exists(name) | ExprNode::Is(name) => of_producer(name, upstream),
         ExprNode::Compare(compare) => of_comparison(compare, upstream),
-        ExprNode::CompareTerm(_) | ExprNode::Relate(_) | ExprNode::Term(_) => {
+        ExprNode::CompareTerm(_) | ExprNode::Relate(_) | ExprNode::Term(_) | ExprNode::Search(_) => {
             Requirement::Unknown("a computed value is not in the text".into())
         }
         ExprNode::Bad => Requirement::Unknown("the condition is invalid".into()),
@@ -78,6 +78,9 @@ fn of_producer(name: &FieldRef, upstream: Upstream<'_>) -> Requirement {
 
 fn of_comparison(compare: &Comparison, upstream: Upstream<'_>) -> Requirement {
     let name = &compare.subject;
+    if compare.holds_if_missing() {
+        return Requirement::Unknown(format!("a record without `{}` matches", name.text));
+    }
     if name.field == Field::LEVEL {
         return Requirement::Level(
             Level::ALL.into_iter().filter(|level| level_passes(*level, compare)).collect(),
@@ -128,7 +131,7 @@ fn level_passes(level: Level, compare: &Comparison) -> bool {
     match compare.op {
         CompareOp::In => all.any(|wanted| level == wanted),
         CompareOp::NotIn => all.all(|wanted| level != wanted),
-        op => op.is_textual() || all.next().is_none_or(|wanted| satisfies(op, Some(level.cmp(&wanted)))),
+        op => op.is_textual() || all.next().is_none_or(|wanted| satisfies(op, level.cmp(&wanted))),
     }
 }
 

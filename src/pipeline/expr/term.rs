@@ -5,6 +5,7 @@
 use std::ops::Range;
 
 use super::arithmetic::Operator;
+use super::field_count::FieldRole;
 use super::functions::{CompiledArguments, Function};
 use super::{ExprNode, FieldRef, LiteralValue};
 use crate::base::event::{Level, Presence, Schema};
@@ -87,13 +88,15 @@ impl Term {
         }
     }
 
-    pub fn visit_fields<'a>(&'a self, visit: &mut dyn FnMut(&'a FieldRef)) {
+    pub fn visit_fields<'a>(&'a self, visit: &mut dyn FnMut(&'a FieldRef, FieldRole)) {
         match &self.kind {
             TermKind::Literal(_) => {}
-            TermKind::Field(name) => visit(name),
+            TermKind::Field(name) => visit(name, FieldRole::Read),
             TermKind::Condition(node) => node.visit_fields(visit),
-            TermKind::Exists(term) | TermKind::Select(term, _) => term.visit_fields(visit),
-            TermKind::List(terms) | TermKind::Coalesce(terms) | TermKind::Template(terms) => {
+            TermKind::Exists(term) => visit_optional(std::slice::from_ref(term), visit),
+            TermKind::Coalesce(terms) => visit_optional(terms, visit),
+            TermKind::Select(term, _) => term.visit_fields(visit),
+            TermKind::List(terms) | TermKind::Template(terms) => {
                 terms.iter().for_each(|term| term.visit_fields(visit));
             }
             TermKind::Arithmetic(first, rest) => {
@@ -110,6 +113,13 @@ impl Term {
             TermKind::Call(call) => call.arguments.iter().for_each(|term| term.visit_fields(visit)),
         }
     }
+}
+
+fn visit_optional<'a>(terms: &'a [Term], visit: &mut dyn FnMut(&'a FieldRef, FieldRole)) {
+    let mut names = Vec::new();
+    terms.iter().for_each(|term| term.visit_fields(&mut |name, _| names.push(name)));
+    let role = if names.len() == 1 { FieldRole::Tested } else { FieldRole::Alternative };
+    names.into_iter().for_each(|name| visit(name, role));
 }
 
 /// Whether a sum has a text literal, and so joins all its operands as text.

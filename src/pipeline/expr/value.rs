@@ -187,7 +187,7 @@ fn order_text(text: &[u8], literal: &LiteralValue) -> Option<Ordering> {
     }
     if let LiteralValue::Time(b) = literal {
         let time = time::parse_rfc3339(text);
-        return Some(time.or_else(|| units::parse_time(std::str::from_utf8(text).ok()?, true))?.cmp(b));
+        return Some(time.or_else(|| super::parse_time(std::str::from_utf8(text).ok()?))?.cmp(b));
     }
     let text = std::str::from_utf8(text).ok()?;
     match literal {

@@ -658,7 +658,6 @@ impl PlanBuilder<'_> {
         let (mut matching, mut others) = (StageChain::new(input.clone()), StageChain::new(input.clone()));
         if let Some(condition) = &condition {
             expr::report(condition.check(input), &entry.settings(), &[], self.diags);
-            condition.required().into_iter().for_each(|field| matching.input.require(field));
         }
         let splits_records =
             condition.as_ref().is_some_and(|condition| !when::selects_whole_logs(condition, input));

@@ -228,12 +228,7 @@ fn error_in_nested_settings_includes_an_example() {
 #[test]
 fn conditions_that_drop_more_than_intended_cause_a_warning() {
     for (stages, warnings) in [
-        ("{ parse: auto }, { filter: 'path != \"/healthz\"' }", vec!["every event without `path`"]),
-        ("{ parse: auto }, { filter: exists(path) }, { filter: 'path != \"/healthz\"' }", vec![]),
-        (
-            "{ parse: auto }, { filter: { where: exists(path), after: 1 } }, { filter: path != 'x' }",
-            vec!["without `path`"],
-        ),
+        ("{ parse: auto }, { filter: 'path != \"/healthz\"' }", vec![]),
         ("{ parse: auto }, { drop: path }, { filter: exists(path) }", vec!["`drop` has removed it"]),
         ("{ parse: auto }, { rename: { path: url } }, { drop: path }", vec!["`rename` has removed it"]),
         (

@@ -518,7 +518,7 @@ impl NetworkSink for Elasticsearch {
             match self.cluster.product().await {
                 Ok((product, to)) => Ok(format!("{} at {to}", product.name)),
                 Err(RequestError::Denied { reason }) if cluster::is_unprivileged(&reason) => {
-                    Ok("the cluster accepts the credentials, which may not read its version".to_owned())
+                    Ok("the cluster knows the credentials, which may not read its version; writing was not tried".to_owned())
                 }
                 Err(error) => Err(error),
             }

@@ -320,8 +320,8 @@ impl Otlp {
             // Loki refuses a request without records.
             Sent::Count(0) if reply.status.as_u16() == 422 => Ok(SinkResponse::AllStored),
             Sent::Count(count) => response::from_http(reply, count, to),
-            // Other receivers have the same path, and may report a partial success.
-            Sent::ToLoki(push, states) if reply.status.is_success() => {
+            // Other receivers have the same path, and may report a partial success. Loki's 260 means blocked.
+            Sent::ToLoki(push, states) if matches!(reply.status.as_u16(), 200..=204) => {
                 states.record_success(push, unix_now());
                 response::from_http(reply, push.len, to)
             }

@@ -13,10 +13,6 @@ pub struct RecordNeed {
     pub until: Option<Nanos>,
     /// The terms of each.
     pub terms: SearchTerms,
-    /// The number of records of context before each.
-    pub before: usize,
-    /// The number after each.
-    pub after: usize,
     /// How much of the log the answer depends on.
     pub dependence: Dependence,
     /// Whether the user has named the fields of times or servers, which an index does not know.
@@ -41,11 +37,6 @@ impl RecordNeed {
         self.since.or(self.until).is_some()
     }
 
-    /// Whether records are needed around the selected ones.
-    pub fn has_context(&self) -> bool {
-        self.before.max(self.after) > 0
-    }
-
     /// Whether a time is in the period.
     pub fn contains(&self, time: Nanos) -> bool {
         self.overlaps(TimeExtent(Some((time, time))))
@@ -56,10 +47,5 @@ impl RecordNeed {
         times.0.is_none_or(|(first, last)| {
             self.since <= Some(last) && self.until.is_none_or(|until| first <= until)
         })
-    }
-
-    /// Whether all of some times are in the period.
-    pub fn includes(&self, times: TimeExtent) -> bool {
-        times.0.is_some_and(|(first, last)| self.contains(first) && self.contains(last))
     }
 }

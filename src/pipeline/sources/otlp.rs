@@ -55,7 +55,8 @@ pub const KIND: SourceKind = SourceKind {
 ///
 /// These events need no `parse`. `deployment` is the resource's `service.name`, `container` its `container.id`, and `logger`
 /// the scope. The resource's other attributes are labels, such as `labels.host.name`. A record's attributes, `trace_id`,
-/// `span_id`, `otel.scope.version` and `otel.scope.attributes` are its fields. A resource may have 1,024 attributes and 128 KiB.
+/// `span_id`, `otel.scope.version` and `otel.scope.attributes` are its fields. A resource keeps up to 1,024 attributes and 128 KiB,
+/// and counts the others in the attribute `mcpp.dropped_attributes`.
 ///
 /// A span has `event.kind: span`, its name as the message, and its end as the time. It also has the fields `parent_span_id`,
 /// `duration_ms`, `span.kind`, `span.remote_parent`, `span.status`, `span.status_message` and `span.events`, but no links.

@@ -38,12 +38,15 @@ use std::sync::Arc;
 mod accumulator;
 mod deferred_events;
 mod distinct_count;
+mod event_order;
 mod function;
 mod group_key;
 mod late_events;
 mod quantiles;
 mod saved_windows;
 mod settings;
+mod spread;
+mod value_list;
 mod window;
 
 pub use accumulator::{Accumulator, AccumulatorKind};
@@ -55,6 +58,7 @@ pub use group_key::{as_number, owned_value};
 use late_events::{LatenessBound, LatenessBounds, min_bound};
 pub use saved_windows::close_saved_windows;
 use settings::{AggregateSettings, LatePolicy};
+pub use value_list::MAX_LISTED_VALUES;
 use window::{Window, WindowKind, WindowRules, Windows};
 
 /// `aggregate`

@@ -411,28 +411,22 @@ impl Map for Filter {
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
         if let Some(condition) = &self.condition {
             report(condition.check(input), settings, self.path, diags);
-            if !self.has_fallback {
-                report(condition.check_missing(self.also.as_ref(), input), settings, self.path, diags);
-            }
         }
         if let Some(also) = &self.also {
             report(also.check(input), settings, ALSO, diags);
         }
-        let mut output = input.to_filtered();
-        if let (Some(condition), None) = (&self.condition, &self.also) {
-            let required = condition.required();
-            if input.partly_parsed && !self.has_fallback && required.contains(&Field::LEVEL) {
-                let help = Some("give each source its own `parse`".to_owned());
-                diags.warning(
-                    settings.range_at(self.path),
-                    "this drops every event that was not parsed",
-                    "needs a level",
-                    help,
-                );
-            }
-            required.into_iter().for_each(|field| output.require(field));
+        let needs_level =
+            self.also.is_none() && self.condition.as_ref().is_some_and(|own| own.requires(Field::LEVEL));
+        if needs_level && input.partly_parsed && !self.has_fallback {
+            let help = Some("give each source its own `parse`".to_owned());
+            diags.warning(
+                settings.range_at(self.path),
+                "this drops every event that was not parsed",
+                "needs a level",
+                help,
+            );
         }
-        output
+        input.to_filtered()
     }
 
     fn watch(&mut self, list: &mut StepList<'_>) {

@@ -85,7 +85,6 @@ impl Map for Keep {
         if self.keeps(Field::LABELS) {
             output.copy_labels(input);
         }
-        input.required().iter().filter(|field| self.keeps(**field)).for_each(|field| output.require(*field));
         for field in input.iter() {
             let is_covered = |path: &FieldPath| path.as_written().covers(field.field.name().as_bytes());
             if self.keeps(field.field) {

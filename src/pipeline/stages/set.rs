@@ -2,7 +2,7 @@
 //!
 //! * Assignments run in file order, so an expression sees the results of earlier ones.
 //! * A missing or oversized result leaves the field unchanged, unless the expression reads that field: it is then removed,
-//!   because it was to be masked or converted. A built-in field keeps its value.
+//!   because it was to be masked or converted, and counted. A built-in field keeps its value.
 //! * The [text](TextEditor) shows the new value of a parsed field.
 //! * Assignments that nothing uses are removed before the run.
 
@@ -19,6 +19,7 @@ use super::{Concealment, Map, Stage, StageKind};
 use crate::base::config::document::NodeValue;
 use crate::base::config::{Diags, Settings};
 use crate::base::event::{Batch, Cell, Field, FieldDemand, FieldType, Presence, Schema, Value};
+use crate::pipeline::expr::field_refs::unquoted_word;
 use crate::pipeline::expr::json_builder::MAX_COMPUTED_LEN;
 use crate::pipeline::expr::{EvalScratch, Expr, ValueExpr, report};
 use crate::pipeline::skipping::{PushdownHint, StageLiterals};
@@ -41,7 +42,7 @@ thread_local! {
 
 /// Sets each field to the value of an [expression](../reference/expressions.md#computed-values), from top to bottom. The new
 /// value of a parsed field also takes its place in `message` and `raw`. If an expression reads its own field and has no
-/// result, a built-in field such as `message` keeps its value. Any other is removed, unless you add `?? NAME`.
+/// result, a built-in field such as `message` keeps its value. Any other is removed with a warning, unless you add `?? NAME`.
 ///
 /// Example: `set: { status_class: floor(status / 100), team: labels.team ?? "unknown" }`.
 #[derive(Debug, serde::Deserialize, schemars::JsonSchema)]
@@ -129,6 +130,7 @@ struct Assignment {
     /// Set if the expression only names a field. All that its path covers is then copied.
     copied: Option<FieldPath>,
     steps: Steps,
+    removals: Steps,
     /// Set once a type miss was logged.
     warned: OnceLock<()>,
 }
@@ -148,6 +150,8 @@ impl Assignment {
             copied.known().is_none() && !is_update && !target.is_literal() && field.known().is_none()
         };
         let copied = value.as_bare_field().filter(is_plain).map(|copied| FieldPath::new(copied.name()));
+        // These act on all that a name covers, and `user.id` is only a part of that.
+        let value = if is_update || copied.is_some() { value.without_user_alias() } else { value };
         Assignment {
             key: key.to_owned(),
             target,
@@ -161,6 +165,7 @@ impl Assignment {
             unset,
             copied,
             steps: Steps::default(),
+            removals: Steps::default(),
             warned: OnceLock::new(),
         }
     }
@@ -204,7 +209,7 @@ impl Assignment {
         })
     }
 
-    /// Warns about `env: "prod"`, where YAML removes the quotes and leaves a field name.
+    /// Warns about `env: prod`, and about `env: "prod"`, where YAML removes the quotes. Both name a field.
     fn check_quotes(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) {
         let Some(field) = self.value.as_bare_field().filter(|field| input.get(*field).is_none()) else {
             return;
@@ -214,14 +219,16 @@ impl Assignment {
         let range = settings.range_at(&path);
 
         let has_yaml_quotes = settings.range_in(&path, 0..1).start == range.start + 1;
+        let help = Some(format!("write '\"{word}\"' for the text, or \"`{word}`\" for the field"));
         if has_yaml_quotes {
-            let help = format!("write '\"{word}\"' for the text, or \"`{word}`\" for the field");
             diags.warning(
                 range,
                 format!("this copies the field `{word}`"),
                 "these quotes belong to YAML",
-                Some(help),
+                help,
             );
+        } else if input.open && self.copied.is_some() && is_plain_word(field) {
+            diags.warning(range, unquoted_word(word), "this copies a field", help);
         }
     }
 
@@ -278,6 +285,12 @@ impl Assignment {
     }
 }
 
+/// Whether a name has nothing that marks it as a field's.
+fn is_plain_word(field: Field) -> bool {
+    let is_provided = field.is_export_key() || field.is_pattern() || field.alias_target().is_some();
+    !is_provided && !field.name().contains(['.', '_', '@'])
+}
+
 /// Removes the field of an update that has no result.
 fn unset(batch: &mut Batch, row: usize, path: &BoundPath) {
     let field = path.path.field;
@@ -332,9 +345,13 @@ impl Map for Set {
     fn watch(&mut self, list: &mut StepList<'_>) {
         for assignment in &mut self.assignments {
             let range = list.settings.key_at(&[&assignment.key]);
+            let may_remove = assignment.unset.is_some() && assignment.field.known().is_none();
+            if may_remove {
+                assignment.removals = list.conversion(assignment.field, range.clone());
+            }
             assignment.steps = match assignment.copied {
                 Some(copied) => list.copy(copied, range.clone()),
-                None => list.value(&assignment.value, &[&assignment.key]),
+                None => list.value(&assignment.value, &[&assignment.key], !may_remove),
             };
             if assignment.field.known().is_none() {
                 assignment.steps.add(list.namesake(assignment.target, range.clone()));
@@ -374,6 +391,7 @@ impl Map for Set {
                     if let Some(cell) = assignment.compute(batch, row, sources[at].as_ref(), scratch, text) {
                         assignment.write(&writers[at], sources[at].as_ref(), batch, row, cell, &mut editor);
                     } else if let Some(path) = &unsets[at] {
+                        assignment.removals.count_removed(batch.value(row, assignment.field));
                         unset(batch, row, path);
                     }
                     if self.edits_text {

@@ -97,7 +97,7 @@ impl Map for Unnest {
     }
 
     fn watch(&mut self, list: &mut StepList<'_>) {
-        self.steps = list.value(&self.list, &[]);
+        self.steps = list.value(&self.list, &[], true);
     }
 
     fn apply(&self, batch: &mut Batch) {

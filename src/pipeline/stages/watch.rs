@@ -1,19 +1,21 @@
-//! Notices the steps of a pipeline that have no effect, which `check` cannot see because it has no data.
+//! Notices the steps of a question that have no effect, which `check` cannot see because it has no data.
 //!
-//! * A *step* is one thing that a stage does: it reads a name, compares, computes, parses or removes.
-//! * A step that has applied once is no longer watched, and then costs one atomic load.
-//! * Each warning is logged once. It changes no event, exit code or readiness.
+//! * A *step* is one thing that a stage does: it reads a name, computes, parses or removes. Each has one [`FieldCount`].
+//! * A step that has applied once is no longer looked at, and then costs one atomic load.
+//! * A warning changes no event, exit code or readiness. Only a [gate](StepWatch::for_gate) fails on what it has counted.
 //!
 //! The plan lets each stage list its steps ([`StepList`]). The stage shows them its events ([`Steps`]),
 //! and the engine asks the [`StepWatch`] for the warnings.
+//!
+//! [`FieldCount`]: crate::pipeline::expr::field_count::FieldCount
 
-pub(crate) mod leaves;
+pub mod leaves;
+mod name_likeness;
 mod probe;
 mod step;
 mod step_list;
 mod warning;
 
-use crate::pipeline::stages::fields::field_path::FieldPath;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -21,8 +23,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use memchr::memmem;
 
 use probe::{Need, Probe};
+use step::Step;
 pub use step::Steps;
-use step::{Step, StepState};
 pub use step_list::StepList;
 use warning::{Author, Wording};
 
@@ -32,8 +34,10 @@ use crate::base::config::secret_masking;
 use crate::base::config::source_files::SourceFiles;
 use crate::base::event::{Batch, Field};
 use crate::base::text::human::blank_controls;
-use crate::pipeline::expr::Expr;
-use crate::pipeline::expr::field_refs::no_field;
+use crate::pipeline::expr::field_count::FieldRole;
+use crate::pipeline::expr::field_refs::{no_field, unquoted_word};
+use crate::pipeline::expr::{EvalScratch, Expr};
+use crate::pipeline::stages::fields::field_path::FieldPath;
 
 /// Until this many records are read, no prefilter hides one from a step that has not applied.
 const UNFILTERED_RECORDS: u64 = 1000;
@@ -54,6 +58,8 @@ pub struct StepWatch {
     steps: Vec<Arc<Step>>,
     /// The fields that a command's answer depends on; `None` for a pipeline file.
     asked: Option<Steps>,
+    /// The gate whose evaluation counts for the steps.
+    gate: Option<Expr>,
     /// The files that the steps' places refer to.
     files: Option<Arc<SourceFiles>>,
     /// The files have Filebeat's processors, and the user has never seen the stages.
@@ -112,24 +118,47 @@ impl StepWatch {
     /// Watches for a command that reads these fields. They are looked for in all records, in place of the stages' names.
     pub fn ask(&mut self, names: &[String]) {
         self.files = None;
-        self.steps.retain(|step| step.probe.is_about_values());
+        // Their values of another type still count.
+        self.steps.iter().filter(|step| !step.probe.is_about_values()).for_each(|step| step.count.note(true));
 
         let mut asked = Steps::default();
         for field in BTreeSet::from_iter(names.iter().map(|name| Field::named(name))) {
             if let Some(probe) = Probe::of_read(field, Need::Required) {
-                asked.add(self.push("", 0, probe, None));
+                asked.0.push(self.push(Step::new("", 0, probe)));
             }
         }
         self.asked = Some(asked);
     }
 
-    fn push(&mut self, stage: &'static str, offset: usize, probe: Probe, guard: Option<Expr>) -> Steps {
-        if let Probe::Field { path, .. } | Probe::Namesake { path } = &probe {
+    /// Watches a condition that decides an exit code. Any record may have the name that it was meant to read.
+    pub fn for_gate(gate: &Expr) -> StepWatch {
+        let counted = gate.clone();
+        let mut watch = StepWatch { asked: Some(Steps::default()), ..StepWatch::default() };
+        for used in counted.field_uses().into_iter().filter(|used| used.role != FieldRole::Alternative) {
+            let Some(probe @ Probe::Field { .. }) = Probe::of_read(used.field, Need::Required) else {
+                continue;
+            };
+            let step = Step::new("", 0, probe).of_gate((used.role == FieldRole::Read).then(|| gate.clone()));
+            used.count_in(&watch.push(step).count);
+        }
+        watch.gate = (!watch.is_empty()).then_some(counted);
+        watch.start();
+        watch
+    }
+
+    /// The reasons why a gate could not match, each with its remedy. An absent field alone is none: a log without errors
+    /// has no `error.message`.
+    pub fn gate_obstacles(&self) -> Vec<String> {
+        let obstacles =
+            BTreeSet::from_iter(self.steps.iter().filter_map(|step| warning::gate_obstacle(step)));
+        Vec::from_iter(obstacles.iter().map(|text| blank_controls(text)))
+    }
+
+    fn push(&mut self, step: Step) -> Arc<Step> {
+        if let Probe::Field { path, .. } | Probe::Namesake { path } = &step.probe {
             self.paths.lock().paths.push(*path);
         }
-        let step = Arc::new(Step::new(stage, offset, probe, guard));
-        self.steps.push(step.clone());
-        Steps(vec![step])
+        self.steps.push_mut(Arc::new(step)).clone()
     }
 
     /// Starts watching. Until then, as in a plan that is only checked, the steps ignore their events.
@@ -156,14 +185,20 @@ impl StepWatch {
         }
         self.records.fetch_add(batch.counts.read, Ordering::Relaxed);
 
+        if let Some(gate) = &self.gate {
+            let mut scratch = EvalScratch::default();
+            batch.alive().for_each(|row| _ = gate.eval(batch, row, &mut scratch));
+            return self.steps.iter().for_each(|step| step.observe(batch, batch.alive()));
+        }
+
         for step in self.asked.iter().flat_map(|asked| &asked.0) {
             step.observe(batch, 0..batch.rows.len());
-            step.add_misses(batch.counts.prefiltered);
+            step.count.add_absent(batch.counts.prefiltered);
         }
         if batch.counts.prefiltered > 0 {
             for step in self.steps.iter().filter(|step| step.is_open()) {
                 if step.probe.required_name().is_some_and(|name| has_key(batch.text.buf(), name)) {
-                    step.close(StepState::Applied);
+                    step.count.note(true);
                 }
             }
         }
@@ -184,30 +219,35 @@ impl StepWatch {
             })
         };
         let mut settled =
-            BTreeSet::from_iter(steps().filter(|(_, step, _)| step.has_applied()).map(|(.., id)| id));
+            BTreeSet::from_iter(steps().filter(|(_, step, _)| step.count.is_present()).map(|(.., id)| id));
         let mut logged = BTreeSet::new();
         for (run, step, id) in steps() {
-            let Some(warning) = run.describe(step, moment) else { continue };
-            step.close(StepState::Reported);
-            if settled.insert(id) && logged.insert(warning.clone()) {
-                tracing::warn!("{warning}");
+            let absence = run.describe(step, |wording| wording.absence(step, moment));
+            let absence = absence.inspect(|_| step.close()).filter(|_| settled.insert(id));
+            let types = run.describe(step, |wording| wording.other_types(step));
+            for warning in absence.into_iter().chain(types.filter(|_| step.report_other_types(moment))) {
+                if logged.insert(warning.clone()) {
+                    tracing::warn!("{warning}");
+                }
             }
         }
     }
 
     /// After a run: the warnings about fields that no record has.
     pub fn unknown_fields(&self) -> Vec<String> {
-        self.warnings_of(|probe| probe.required_name().is_some())
+        self.absences(|probe| probe.required_name().is_some()).collect()
     }
 
     /// After a run: the other warnings.
     pub fn other_warnings(&self) -> Vec<String> {
-        self.warnings_of(|probe| probe.required_name().is_none())
+        let types =
+            self.steps.iter().filter_map(|step| self.describe(step, |wording| wording.other_types(step)));
+        self.absences(|probe| probe.required_name().is_none()).chain(BTreeSet::from_iter(types)).collect()
     }
 
-    fn warnings_of(&self, is_wanted: fn(&Probe) -> bool) -> Vec<String> {
-        let steps = self.steps.iter().filter(|step| is_wanted(&step.probe));
-        steps.filter_map(|step| self.describe(step, Moment::End)).collect()
+    fn absences(&self, is_wanted: fn(&Probe) -> bool) -> impl Iterator<Item = String> {
+        let steps = self.steps.iter().filter(move |step| is_wanted(&step.probe));
+        steps.filter_map(|step| self.describe(step, |wording| wording.absence(step, Moment::End)))
     }
 
     /// Whether a step is about what the user has written. A translation also reads fields of its own.
@@ -217,15 +257,15 @@ impl StepWatch {
         let has = |name: &str| text.contains(name.trim_start_matches("record."));
         match &step.probe {
             Probe::Field { path, need, .. } => *need == Need::Required && has(path.own_name()),
-            Probe::Comparison { inputs, .. } | Probe::Computation { inputs, .. } => {
+            Probe::Computation { inputs, .. } => {
                 inputs.iter().all(|field| field.known().is_some() || has(field.name()))
             }
-            Probe::Namesake { .. } | Probe::OwnId => false,
+            Probe::Namesake { .. } | Probe::OwnId | Probe::Conversion { .. } => false,
             Probe::Effect { .. } | Probe::Reported => true,
         }
     }
 
-    fn describe(&self, step: &Step, moment: Moment) -> Option<String> {
+    fn describe(&self, step: &Step, word: impl Fn(Wording) -> Option<String>) -> Option<String> {
         let author = match self.is_translated {
             _ if self.asked.is_some() => Author::Command,
             true if !self.is_written(step) => return None,
@@ -234,7 +274,7 @@ impl StepWatch {
         };
         let wording = Wording { author, hides_values: self.hides_values };
         // A name may be a variable's value, and other parts come from the log.
-        let text = blank_controls(&secret_masking::mask(&wording.describe(step, moment)?));
+        let text = blank_controls(&secret_masking::mask(&word(wording)?));
         Some(match self.files.as_ref().and_then(|files| files.file_at(step.offset)) {
             Some(file) => format!("{}:{}: {text}", file.name, file.line_column(step.offset).line),
             None => text,
@@ -244,7 +284,7 @@ impl StepWatch {
 
 /// Removes the guesses of `check` that records lack one of these names. A run judges them by its data.
 pub fn remove_guesses(report: &mut Report, names: &[String]) {
-    let guesses = BTreeSet::from_iter(names.iter().map(|name| no_field(name)));
+    let guesses = BTreeSet::from_iter(names.iter().flat_map(|name| [no_field(name), unquoted_word(name)]));
     report
         .findings
         .retain(|finding| finding.severity == Severity::Error || !guesses.contains(&finding.message));

@@ -80,7 +80,13 @@ impl Engine {
     #[track_caller]
     pub fn cli<S: AsRef<std::ffi::OsStr>>(&self, args: impl IntoIterator<Item = S>) -> String {
         let args: Vec<_> = args.into_iter().map(|arg| arg.as_ref().to_owned()).collect();
-        let output = self.try_cli(&args);
+        let mut output = self.try_cli(&args);
+        // With containerd's store, the classic builder can lose a step's image while another test removes images.
+        for _ in 0..2 {
+            if args[0] == "build" && !output.status.success() {
+                output = self.try_cli(&args);
+            }
+        }
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "docker --host {} {args:?}: {stderr}", self.host);
         String::from_utf8_lossy(&output.stdout).trim_end_matches('\n').to_owned()

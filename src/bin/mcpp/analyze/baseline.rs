@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use super::totals::Totals;
-use mcpp::base::config::units::{self, Interval};
+use mcpp::base::config::units::Interval;
+use mcpp::base::event::time_resolution::DefaultZone;
 use mcpp::base::event::{DAY, Nanos, nanos};
 use mcpp::read::Period;
 
@@ -21,14 +22,14 @@ pub enum Baseline {
 
 impl Baseline {
     /// Parses `yesterday`, a duration, `FROM..TO`, or a path. The error is a usage message.
-    pub fn parse(text: &str, now: Nanos, utc: bool) -> Result<Baseline, String> {
+    pub fn parse(text: &str, now: Nanos, zone: Option<DefaultZone>) -> Result<Baseline, String> {
         let is_path = text.starts_with("s3://")
             || Path::new(text).exists()
             || mcpp::pipeline::sources::shared::path_patterns::has_match(text);
         if is_path && text != "yesterday" {
             return Ok(Baseline::Files(text.to_owned()));
         }
-        Baseline::parse_period(text, now, utc)?.ok_or_else(|| {
+        Baseline::parse_period(text, now, zone)?.ok_or_else(|| {
             format!(
                 "no file '{text}'; write yesterday, a duration such as 7d, a period as FROM..TO, or a file"
             )
@@ -36,12 +37,16 @@ impl Baseline {
     }
 
     /// Like [`Baseline::parse`], without looking at any file. Returns `None` if the text is no period.
-    pub fn parse_period(text: &str, now: Nanos, utc: bool) -> Result<Option<Baseline>, String> {
+    pub fn parse_period(
+        text: &str,
+        now: Nanos,
+        zone: Option<DefaultZone>,
+    ) -> Result<Option<Baseline>, String> {
         if text == "yesterday" {
             return Ok(Some(Baseline::Earlier(DAY)));
         }
         if let Some((since, until)) = text.split_once("..").filter(|_| !text.contains('/')) {
-            let [since, until] = [since, until].map(|time| units::parse_time_bound(time, now, utc));
+            let [since, until] = [since, until].map(|time| Period::parse_bound(time, now, zone));
             let (since, until) = (since?, until?);
             if since >= until {
                 return Err(format!("the period {text} is empty"));
@@ -126,7 +131,7 @@ mod tests {
 
     #[test]
     fn each_form_is_read() {
-        let parse = |text| Baseline::parse(text, 100 * DAY, true);
+        let parse = |text| Baseline::parse(text, 100 * DAY, Some(DefaultZone::Fixed(0)));
         assert_eq!(parse("yesterday"), Ok(Baseline::Earlier(DAY)));
         assert_eq!(parse("7d"), Ok(Baseline::Earlier(7 * DAY)));
         let period = Period { since: Some(DAY), until: Some(DAY + 2 * HOUR) };

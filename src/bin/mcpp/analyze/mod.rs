@@ -33,3 +33,4 @@ pub mod sessions;
 pub mod text;
 pub mod timeline;
 pub mod totals;
+pub mod user_search;

@@ -32,15 +32,17 @@ use mcpp::base::event::reducer::Reducer;
 use mcpp::base::event::time_resolution::DefaultZone;
 use mcpp::base::event::{Batch, Field, FieldDemand, RowFlags};
 use mcpp::base::wording::grouped;
+use mcpp::pipeline::expr::field_count::FieldCount;
 use mcpp::pipeline::expr::{Expr, ValueExpr};
 use mcpp::pipeline::sinks::shared::SummarySink;
 use mcpp::pipeline::skipping::{Dependence, SearchTerms};
+use mcpp::pipeline::stages::aggregate::MAX_LISTED_VALUES;
 use mcpp::pipeline::stages::filter::Filter;
 use mcpp::pipeline::stages::unnest;
 use mcpp::pipeline::stages::{Map, set};
 use mcpp::read::{LogRequest, Period};
 
-use empty_buckets::EmptyBuckets;
+use empty_buckets::{EmptyRuns, MAX_EMPTY_ROWS};
 pub use print::QueryFormat;
 use print::{PAGE_ROWS, RowPrinter};
 use rows::{ResultRow, RowBatches, ValueSource};
@@ -62,6 +64,13 @@ pub enum QueryError {
     /// One group of a `stats` exceeds the memory limit.
     #[error("the values that a function such as top5(…) counts exceed its limit of {} MiB; use the step `top N VALUE`", MAX_GROUP_BYTES >> 20)]
     TooManyValues,
+    /// The groups of a `stats` by time are far apart.
+    #[error(
+        "the result would have over {} rows of empty buckets; choose longer buckets or a period, or group by \
+         format_time(timestamp, \"%F %R\"), which has no such rows",
+        grouped(MAX_EMPTY_ROWS)
+    )]
+    TooManyEmptyBuckets,
     /// The temporary file for groups or rows has failed.
     #[error("cannot sort through a temporary file: {0}; set TMPDIR to a directory with more room")]
     Spill(io::Error),
@@ -84,7 +93,7 @@ pub struct Query {
     /// The index of the column that bars show.
     bar_column: usize,
     /// Set if the rows are those of time buckets, in order.
-    empty_buckets: Option<EmptyBuckets>,
+    empty_runs: Option<EmptyRuns>,
     zone: Option<DefaultZone>,
     record_fields: Vec<String>,
 }
@@ -159,9 +168,12 @@ impl RowStage {
         }
     }
 
-    fn build(&self) -> LocalStage {
+    fn build(&self, compared: &Arc<FieldCount>) -> LocalStage {
         match self {
-            RowStage::Filter(condition) => LocalStage::Map(Box::new(Filter::from(condition.clone()))),
+            RowStage::Filter(condition) => {
+                condition.field_uses().iter().for_each(|used| used.count_in(compared));
+                LocalStage::Map(Box::new(Filter::from(condition.clone())))
+            }
             RowStage::Set(name, value) => {
                 LocalStage::Map(set::assign(Field::named(name), value.clone().into()))
             }
@@ -180,12 +192,26 @@ impl Query {
         ((!report.has_errors()).then_some(query), report)
     }
 
-    /// Shows the times of tables and bars in this zone. Buckets and the formats for programs stay as they are.
-    pub fn shown_in(self, zone: Option<DefaultZone>) -> Query {
-        match self.format {
-            QueryFormat::Text | QueryFormat::Bars => Query { zone, ..self },
-            QueryFormat::Json | QueryFormat::Csv | QueryFormat::Cells => self,
+    /// Writes the times of CSV in this zone. Buckets stay as they are.
+    pub fn exported_in(self, zone: Option<DefaultZone>) -> Query {
+        if self.format == QueryFormat::Csv { Query { zone, ..self } } else { self }
+    }
+
+    /// Makes a query that only lists records sort them by time, instead of printing them as they are read.
+    pub fn in_time_order(mut self) -> Query {
+        let [Segment { collector, outputs, .. }] = &mut self.segments[..] else { return self };
+        let printed = Collector::Print(outputs.iter().map(|name| Field::named(name).into()).collect());
+        if let Collector::Print(values) = collector {
+            let values = std::mem::take(values);
+            *collector = Collector::Sort(Sort {
+                keys: Vec::new(),
+                keeps_input_order: true,
+                limit: usize::MAX,
+                values,
+            });
+            self.segments.push(Segment { stages: Vec::new(), collector: printed, outputs: Vec::new() });
         }
+        self
     }
 
     /// The names of the printed columns.
@@ -227,8 +253,16 @@ impl Query {
         let (groups, rows, notes) = Default::default();
         let total = Total { printer: RowPrinter::new(&self, out, width), groups, rows, notes, error: None };
         let local = self.segments[0].stages.iter().skip_while(|stage| stage.to_settings().is_some());
-        let local_stages = local.map(RowStage::build).collect();
-        QueryRun(Arc::new(SharedRun { query: self, local_stages, period, stop, total: Mutex::new(total) }))
+        let compared = Arc::default();
+        let local_stages = local.map(|stage| stage.build(&compared)).collect();
+        QueryRun(Arc::new(SharedRun {
+            query: self,
+            local_stages,
+            compared,
+            period,
+            stop,
+            total: Mutex::new(total),
+        }))
     }
 }
 
@@ -239,24 +273,39 @@ pub struct QueryNotes {
     pub damaged: u64,
     /// Values that a function left out because it needs numbers.
     pub not_numbers: u64,
-    /// The functions whose results are not exact.
-    pub estimates: BTreeSet<String>,
+    /// Values that a condition could not compare.
+    pub not_compared: u64,
+    inexact: InexactResults,
+}
+
+/// The names of the functions whose results are not exact.
+#[derive(Clone, Debug, Default)]
+struct InexactResults {
+    estimates: BTreeSet<String>,
+    cut_lists: BTreeSet<String>,
 }
 
 impl QueryNotes {
-    /// One message for each count above 0, and one for the estimates.
+    /// One message for each count above 0, and for each kind of inexact result.
     pub fn to_texts(&self) -> impl Iterator<Item = String> + use<> {
-        let all = [
+        let counts = [
             ("damaged lines left out", self.damaged),
             ("values left out because they are not numbers", self.not_numbers),
+            ("values that `where` could not compare, because they are of another type", self.not_compared),
         ];
-        let names = Vec::from_iter(self.estimates.iter().map(String::as_str)).join(", ");
-        let estimates =
-            (!names.is_empty()).then(|| format!("estimated within 1 %, from over 4,096 values: {names}"));
-        all.into_iter()
+        let functions = [
+            ("estimated within 1 %, from over 4,096 values".to_owned(), &self.inexact.estimates),
+            (format!("cut after the first {MAX_LISTED_VALUES} values"), &self.inexact.cut_lists),
+        ];
+        let functions = functions.map(|(text, names)| {
+            (!names.is_empty())
+                .then(|| format!("{text}: {}", Vec::from_iter(names.iter().map(String::as_str)).join(", ")))
+        });
+        counts
+            .into_iter()
             .filter(|(_, number)| *number > 0)
             .map(|(text, number)| format!("{text}: {}", grouped(number)))
-            .chain(estimates)
+            .chain(functions.into_iter().flatten())
     }
 }
 
@@ -300,20 +349,20 @@ impl Collector {
         }
     }
 
-    /// Emits the collected rows, in order. Returns the functions whose results are estimates.
+    /// Emits the collected rows, in order. Returns the functions whose results are not exact.
     fn finish(
         &self,
         groups: Groups,
         rows: BestRows,
         period: Period,
         emit: RowSink<'_>,
-    ) -> Result<BTreeSet<String>, QueryError> {
+    ) -> Result<InexactResults, QueryError> {
         match self {
             Collector::Stats(stats) => return stats.finish(groups, period, emit),
             Collector::Sort(sort) => rows.finish(sort.limit, emit)?,
             Collector::Print(_) => {}
         }
-        Ok(BTreeSet::new())
+        Ok(InexactResults::default())
     }
 
     fn demand(&self) -> FieldDemand {
@@ -339,6 +388,8 @@ struct SharedRun {
     query: Query,
     /// The stages of the first segment from its first `unnest` on.
     local_stages: Vec<LocalStage>,
+    /// The values of all conditions that the query evaluates itself.
+    compared: Arc<FieldCount>,
     period: Period,
     stop: watch::Sender<bool>,
     total: Mutex<Total>,
@@ -384,7 +435,7 @@ impl QueryRun {
             let rows = std::mem::take(&mut total.rows);
             total.notes.not_numbers += groups.not_numbers;
 
-            let stages = Vec::from_iter(segment.stages.iter().map(RowStage::build));
+            let stages = Vec::from_iter(segment.stages.iter().map(|stage| stage.build(&self.0.compared)));
             let mut delta = QueryDelta::default();
             let mut run = |batch: Batch| {
                 run_stages(&stages, batch, &mut |batch| {
@@ -397,12 +448,14 @@ impl QueryRun {
             };
 
             let mut batches = RowBatches::new(&previous.outputs);
-            let estimates = previous.collector.finish(groups, rows, self.0.period, &mut |values| {
+            let inexact = previous.collector.finish(groups, rows, self.0.period, &mut |values| {
                 if batches.push(values) { batches.take().map_or(Ok(()), &mut run) } else { Ok(()) }
             })?;
             batches.take().map_or(Ok(()), run)?;
-            total.notes.estimates.extend(estimates);
+            total.notes.inexact.estimates.extend(inexact.estimates);
+            total.notes.inexact.cut_lists.extend(inexact.cut_lists);
         }
+        total.notes.not_compared = self.0.compared.other_type();
         total.printer.finish()?;
         Ok(std::mem::take(&mut total.notes))
     }

@@ -206,13 +206,14 @@ impl Analysis<'_> {
 
 /// Reads the logs, prints the report and checks the assertion.
 pub fn run(args: &AnalyzeArgs) -> CommandResult {
-    let baseline = args.compare.as_ref().map(|text| Baseline::parse(text, unix_now(), args.input.utc));
+    let baseline =
+        args.compare.as_ref().map(|text| Baseline::parse(text, unix_now(), args.input.named_zone()));
     run_against(args, baseline.transpose().map_err(|message| usage(format!("--compare: {message}")))?)
 }
 
 /// Like [`run`], with the meaning of `--compare`.
 pub(super) fn run_against(args: &AnalyzeArgs, baseline: Option<Baseline>) -> CommandResult {
-    mcpp::pipeline::expr::set_now(unix_now());
+    args.input.set_clock(Some(unix_now()));
     let assertion = args.assert.as_deref().map(Assertion::parse).transpose().map_err(|findings| {
         diagnostics::print_report(&findings);
         CommandError::reported(USAGE)

@@ -220,7 +220,9 @@ async fn select(
 ) -> Result<Vec<Deployment>, CommandError> {
     let is_text = args.format == DeploymentFormat::Text;
     let all = engine.containers();
-    let mut selection = args.input.selection.to_selection(targets);
+    let selection = args.input.selection.to_selection(targets);
+    let mut selection =
+        super::deployments::view_selection::with_exclusions(selection, std::slice::from_ref(engine));
     if args.fix && selection.is_only_all() {
         selection =
             Selection { projects: Vec::from_iter(compose::local_projects(all)), ..Selection::default() };

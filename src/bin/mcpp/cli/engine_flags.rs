@@ -117,7 +117,7 @@ pub struct BackendKindFlags {
     /// Omit this Kubernetes namespace; accepts globs, repeatable.
     #[arg(long, value_name = "NAME")]
     pub exclude_namespace: Vec<String>,
-    /// Omit the logs of the pods' containers of this name; accepts globs, repeatable.
+    /// Omit the containers of this name, also within pods; accepts globs, repeatable.
     #[arg(long, value_name = "NAME")]
     pub exclude_container: Vec<String>,
     /// Follow at most N logs of pods, and read further ones every few seconds. Default: 50.
@@ -147,10 +147,13 @@ impl BackendKindFlags {
 
     /// Whether the flags choose a Kubernetes cluster.
     pub fn is_cluster(&self) -> bool {
-        self.backend.map_or_else(
-            || self.to_cluster() != ClusterChoice::default(),
-            |kind| kind == BackendKind::Kubernetes,
-        )
+        self.backend.map_or_else(|| self.has_cluster_flag(), |kind| kind == BackendKind::Kubernetes)
+    }
+
+    fn has_cluster_flag(&self) -> bool {
+        let mut cluster = self.to_cluster();
+        cluster.exclusions.containers.clear();
+        cluster != ClusterChoice::default()
     }
 
     /// The choice of the cluster, or of the engine at `host`.
@@ -162,15 +165,20 @@ impl BackendKindFlags {
                 ));
             }
             _ if self.is_cluster() => return Ok(EngineChoice::for_cluster(self.to_cluster())),
-            _ if self.to_cluster() != ClusterChoice::default() => {
+            _ if self.has_cluster_flag() => {
                 return Err(usage(
-                    "--namespace, --kube-context, --kubeconfig, --container, their exclusions and --max-streams need --backend kubernetes",
+                    "--namespace, --kube-context, --kubeconfig, --container, --exclude-namespace and --max-streams need --backend kubernetes",
                 ));
             }
             Some(BackendKind::Podman) => Some(EngineProduct::Podman),
             kind => kind.map(|_| EngineProduct::Docker),
         };
-        Ok(EngineChoice { host, product, ..EngineChoice::default() })
+        Ok(EngineChoice {
+            host,
+            product,
+            excluded: self.exclude_container.clone(),
+            ..EngineChoice::default()
+        })
     }
 }
 

@@ -21,7 +21,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 
 /// The further flags that have a command's own variable, by command.
 const OWN_INPUT_FLAGS: [(&str, &str); 10] = [
-    ("logs", "zone threads"),
+    ("logs", "zone threads user"),
     ("analyze query", "file"),
     ("query", "where"),
     ("doctor", "fix detailed"),

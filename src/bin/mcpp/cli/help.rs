@@ -35,7 +35,7 @@ const HEADINGS: [(&str, &str, &str); 25] = [
     (
         "logs",
         "Filters",
-        "filter whole-record level where grep exclude tool tools after-context before-context context fail-on",
+        "filter whole-record level where grep exclude tool user tools after-context before-context context fail-on",
     ),
     ("logs", "Output", "format output timestamps utc zone color no-color quiet redact to no-redact header"),
     ("sessions", "Sessions", "failed user id format top color"),

@@ -11,7 +11,9 @@ use super::deployments::selection::SelectionFlags;
 use super::engine_flags::BackendFlags;
 use super::run_report::{explain_empty_period, report, report_holes};
 use super::{CommandError, INTERRUPTED, diagnostics, fail, print_notice, progress, signals, usage};
+use mcpp::base::config::units::is_time_without_zone;
 use mcpp::base::event::envelope::EnvelopeFields;
+use mcpp::base::event::log_zone::assume_local_times;
 use mcpp::base::event::time_resolution::DefaultZone;
 use mcpp::base::event::{HOUR, MINUTE, Nanos};
 use mcpp::base::lexer::encoding::TextEncoding;
@@ -19,6 +21,7 @@ use mcpp::base::telemetry::{Progress, error_chain};
 use mcpp::mcp::desktop::{DesktopClient, DesktopLogs, UserFolders};
 use mcpp::pipeline::engine::Extent;
 use mcpp::pipeline::engine::exit_code::{Ending, FinalAccount};
+use mcpp::pipeline::expr;
 use mcpp::pipeline::sources::shared::backlog_limit::TailLimit;
 use mcpp::read::arguments::{Arguments, Subject};
 use mcpp::read::inputs::{Input, Inputs, LineOptions};
@@ -27,6 +30,7 @@ use mcpp::read::{Effect, LogRequest, Period, PlannedRead, ReadOptions, ReadOutco
 
 mod archives;
 pub(super) mod targets;
+pub(super) mod users;
 
 /// Flags that select logs.
 #[derive(Clone, Debug, Default, Args)]
@@ -60,13 +64,13 @@ pub struct InputFlags {
     /// Mask API keys, tokens and passwords with `*`, like the stage `redact: {}`. Conditions see the masked text.
     #[arg(long)]
     pub redact: bool,
-    /// Read --since and --until, and show times, in UTC instead of local time.
+    /// The same as --zone UTC.
     #[arg(long)]
     pub utc: bool,
     /// How lines are read.
     #[command(flatten)]
     pub lines: LineFlags,
-    /// Show times in this time zone, and start days there instead of in UTC: local, +02:00, Europe/Berlin.
+    /// Use this time zone instead of the local one, for the times that you give and that are shown: +02:00, Europe/Berlin.
     #[arg(long, value_name = "ZONE", allow_hyphen_values = true, value_parser = parse_zone)]
     pub zone: Option<DefaultZone>,
     /// Parse on this many threads. Default: one per core.
@@ -139,6 +143,8 @@ pub(super) struct InputUse {
     pub(super) read_mode: ReadMode,
     /// Set if only the last events of an archive in S3 are needed.
     pub(super) tail: Option<TailLimit>,
+    /// The pattern of `--exclude`, which users may take for a container's name.
+    pub(super) excluded_text: Option<String>,
 }
 
 impl InputUse {
@@ -151,6 +157,7 @@ impl InputUse {
         has_events: true,
         read_mode: ReadMode::Auto,
         tail: None,
+        excluded_text: None,
     };
 }
 
@@ -187,12 +194,12 @@ impl InputFlags {
         self.desktop || arguments.has_recordings()
     }
 
-    /// The period of `--since` and `--until`. Says so if one of them is ambiguous, or not read in the zone of `--zone`.
+    /// The period of `--since` and `--until`. Says so if one of them is ambiguous.
     pub(super) fn period(&self, now: Nanos) -> Result<Period, CommandError> {
-        let period = Period::parse(self.since.as_deref(), self.until.as_deref(), now, self.utc);
+        let period = Period::parse(self.since.as_deref(), self.until.as_deref(), now, self.named_zone());
         let period = period.map_err(usage)?;
 
-        let own = if self.utc { DefaultZone::Fixed(0) } else { DefaultZone::local() };
+        let own = self.named_zone().unwrap_or_else(DefaultZone::local);
         for (flag, text, time) in
             [("--since", &self.since, period.since), ("--until", &self.until, period.until)]
         {
@@ -210,21 +217,22 @@ impl InputFlags {
                     "a clock change repeats {flag} {text}, which is read as {offset}; an offset after a date and time overrides that"
                 ));
             }
-            if let (Some(zone), Some(text), Some(time)) = (self.zone, text, time)
-                && zone.to_local(time) != own.to_local(time)
-                && is_time_without_zone(text)
-            {
-                let shown = zone.show(time).format("%Y-%m-%d %H:%M");
-                print_notice(&format!(
-                    "{flag} {text} is read in {own}, which is {shown} in {zone}; an offset after a date and time overrides that"
-                ));
-            }
         }
         Ok(period)
     }
 
-    /// The zone of the times that people read: that of `--zone`, or else the one in which `--since` is read. `None`
-    /// is UTC.
+    /// The zone that a flag names.
+    pub(super) fn named_zone(&self) -> Option<DefaultZone> {
+        self.zone.or(self.utc.then_some(DefaultZone::Fixed(0)))
+    }
+
+    /// Gives the command's expressions its zone, and the value of `now()`.
+    pub(super) fn set_clock(&self, now: Option<Nanos>) {
+        expr::set_zone(self.named_zone().unwrap_or_else(DefaultZone::local));
+        now.inspect(|now| expr::set_now(*now));
+    }
+
+    /// The command's zone, in which `--since` is read and times are shown. `None` is UTC.
     pub(super) fn shown_zone(&self) -> Option<DefaultZone> {
         self.zone.or_else(|| (!self.utc).then(DefaultZone::local))
     }
@@ -296,6 +304,10 @@ impl InputFlags {
         let mut list = Vec::new();
         if self.names_deployments(arguments) || !self.names_recordings(arguments) {
             list = targets::resolve(self, &arguments.targets, purpose)?;
+        } else if let Some(name) = self.engine.kind.exclude_container.first() {
+            print_notice(&format!(
+                "--exclude-container does not apply to files; use --where 'deployment != \"{name}\"'"
+            ));
         }
         list.extend(self.resolve_recordings(arguments, period, purpose)?);
         Ok(Inputs { list, lines: self.line_options() })
@@ -307,6 +319,7 @@ impl InputFlags {
         period: Period,
         purpose: &InputUse,
     ) -> Result<Vec<Input>, CommandError> {
+        assume_local_times();
         let mut list = Vec::from_iter(arguments.patterns.iter().cloned().map(Input::Files));
         list.extend(arguments.has_stdin.then_some(Input::Stdin));
         if self.desktop {
@@ -361,12 +374,6 @@ impl InputFlags {
         read.plan.run.lanes = self.threads.map(usize::from).or(read.plan.run.lanes);
         Ok(read)
     }
-}
-
-/// Whether the value of `--since` or `--until` is a date or a time of day without a zone.
-fn is_time_without_zone(text: &str) -> bool {
-    let after_date = text.get("2026-01-27".len()..).unwrap_or_default();
-    text.contains([':', '-']) && !after_date.contains(['Z', 'z', '+', '-'])
 }
 
 fn find_desktop_logs() -> Result<DesktopLogs, CommandError> {

@@ -11,10 +11,11 @@ use serde_json::{Map, Value, json};
 use tokio::sync::watch;
 
 use super::inputs::targets::waiting_message;
-use super::inputs::{InputFlags, InputUse, ReadMode};
+use super::inputs::{InputFlags, InputUse, ReadMode, users};
 use super::run_report::{explain_empty_period, report, report_holes, report_obstacles};
 use super::terminal::ColorFlag;
 use super::{CommandError, CommandResult, INTERRUPTED, fail, print_notice, progress, signals, usage};
+use crate::analyze::user_search;
 use mcpp::base::config::flag_sources::{Condition, FlagSources};
 use mcpp::base::config::units::Interval;
 use mcpp::base::config::{Diags, Settings};
@@ -74,7 +75,6 @@ const LINES_AND_FAILURES: &str = "(not event.kind == \"tool_call\") or exists(to
 #[derive(Clone, Debug, Default, Args)]
 #[command(after_help = EXAMPLES, mut_arg("kube_context", |arg| arg.visible_alias(None)))]
 #[command(mut_arg("until", |arg| arg.help("Read records up to this time. With --follow, exit once they have been shown")))]
-#[command(mut_arg("zone", |arg| arg.help("Show times in this time zone: +02:00, Europe/Berlin")))]
 pub struct LogsArgs {
     /// The logs to read.
     #[command(flatten)]
@@ -111,6 +111,12 @@ pub struct LogsArgs {
     /// Show only events of this tool.
     #[arg(long, value_name = "NAME")]
     pub tool: Option<String>,
+    /// Show only records of this user. A part of the name is enough if only one fits.
+    #[arg(long, value_name = "NAME")]
+    pub user: Option<String>,
+    /// The full name that the inputs have for `user`.
+    #[arg(skip)]
+    pub full_user: Option<String>,
     /// Show only tool calls: one line per call on a terminal, or their records with --tools=full and in a pipe.
     #[arg(long, value_name = "full", num_args = 0..=1, require_equals = true, value_parser = ToolDetail::parse)]
     #[arg(default_value = "false", default_missing_value = "true", hide_default_value = true)]
@@ -463,6 +469,14 @@ impl LogsArgs {
         if let Some(tool) = &self.tool {
             conditions.push(("--tool", tool, format!("tool.name == {}", quoted(tool))));
         }
+        if let Some(user) = &self.user {
+            let for_any_domain = || user_search::condition_for_any_domain(user);
+            conditions.push((
+                "--user",
+                user,
+                self.full_user.as_deref().map_or_else(for_any_domain, user_search::condition),
+            ));
+        }
         if self.tools != ToolDetail::Off {
             conditions.push(("--tools", "", TOOL_EVENTS.to_owned()));
         }
@@ -572,9 +586,7 @@ impl LogsArgs {
 /// Builds the pipeline from the flags and runs it.
 pub fn run(args: &LogsArgs) -> CommandResult {
     let env = LogsEnvironment::current();
-    if !args.follow {
-        mcpp::pipeline::expr::set_now(env.now);
-    }
+    args.input.set_clock((!args.follow).then_some(env.now));
     let mut args = args.clone();
     args.take_cluster_context()?;
     args.take_level_condition();
@@ -596,8 +608,15 @@ pub fn run(args: &LogsArgs) -> CommandResult {
         has_events: args.events,
         read_mode: args.read,
         tail: arguments.archives.first().and_then(|_| seek::archive_tail(&args, env, period)),
+        excluded_text: args.exclude.clone(),
     };
     let inputs = args.input.resolve(&arguments, period, &purpose)?;
+    if let Some(user) = args.user.as_ref().filter(|_| !args.is_piped()) {
+        args.full_user = users::full_name(user, &args.input, inputs.clone(), period, Masking::Off)?;
+        if args.full_user.is_none() && !args.input.quiet {
+            print_notice("no record so far has such a user; `mcpp proxy --user-header` logs users");
+        }
+    }
     show(&args, inputs, period, env)
 }
 

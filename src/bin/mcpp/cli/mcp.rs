@@ -87,8 +87,9 @@ fn narrow(
 ) -> Result<InputFlags, CommandError> {
     let now = unix_now();
     let allowed = input.period(now)?;
-    let asked = Period::parse(selection.since.as_deref(), selection.until.as_deref(), now, input.utc)
-        .map_err(usage)?;
+    let asked =
+        Period::parse(selection.since.as_deref(), selection.until.as_deref(), now, input.named_zone())
+            .map_err(usage)?;
 
     let has_files = input.names_recordings(&input.arguments(Subject::Files));
     let of_server = selection.server.as_ref().map(|name| server_name::to_condition(name, has_files));
@@ -201,7 +202,7 @@ fn baseline(text: String, input: &InputFlags) -> Result<(String, Baseline), Comm
             "--compare would read outside the period that the user has allowed; ask for two reports instead",
         ));
     }
-    let baseline = Baseline::parse_period(&text, unix_now(), input.utc)
+    let baseline = Baseline::parse_period(&text, unix_now(), input.named_zone())
         .map_err(|cause| usage(format!("--compare: {cause}")))?;
     let baseline = baseline.ok_or_else(|| {
         usage("--compare: write yesterday, a duration such as 7d, or two times as FROM..TO")

@@ -93,7 +93,9 @@ pub enum MetricsOutput {
 impl MetricsArgs {
     /// The selection of a command line that names no files.
     fn to_selection(&self) -> Selection {
-        self.input.selection.to_selection(&self.input.inputs)
+        let kind = &self.input.engine.kind;
+        let exclude = if kind.is_cluster() { Vec::new() } else { kind.exclude_container.clone() };
+        Selection { exclude, ..self.input.selection.to_selection(&self.input.inputs) }
     }
 
     fn format(&self) -> MetricsOutput {

@@ -20,7 +20,7 @@ Steps, joined by |:
   where CONDITION             set NAME = VALUE, …       fields VALUE [as NAME], …
   stats FUNCTION(…), … [by VALUE|DURATION, …]           top N VALUE, …
   sort VALUE [desc], …        head N                    unnest LIST [as NAME]
-Functions of stats: count rate sum avg min max first last distinct median p95 (any percentile) top5 (any N)
+Functions of stats: count rate sum avg stddev min max first last list distinct median p95 (any percentile) top5 (any N)
 
 Examples:
   mcpp query 'stats count() by level' export.ndjson
@@ -50,15 +50,22 @@ pub fn run(args: &QueryArgs) -> CommandResult {
 
 /// Like [`run`], and also returns the outcome of the read.
 pub(super) fn run_with_outcome(args: &QueryArgs) -> Result<(u8, ReadOutcome), CommandError> {
-    mcpp::pipeline::expr::set_now(unix_now());
-    let (query, mut report) = Query::parse(&args.query, args.format, args.input.zone);
+    args.input.set_clock(Some(unix_now()));
+    let (query, mut report) = Query::parse(&args.query, args.format, args.input.shown_zone());
     if let Some(query) = &query {
         remove_guesses(&mut report, query.record_fields());
     }
     diagnostics::print_report(&report);
-    let query = query.ok_or_else(|| CommandError::reported(USAGE))?.shown_in(args.input.shown_zone());
+    let query = query.ok_or_else(|| CommandError::reported(USAGE))?.exported_in(args.input.zone);
+    let arguments = args.input.arguments(Subject::Files);
+    // A pipe may never end.
+    let query = if arguments.has_stdin && arguments.patterns.is_empty() && arguments.targets.is_empty() {
+        query
+    } else {
+        query.in_time_order()
+    };
     let period = args.input.period(unix_now())?;
-    let inputs = args.input.resolve_for_report(&args.input.arguments(Subject::Files), period)?;
+    let inputs = args.input.resolve_for_report(&arguments, period)?;
     let request = args.input.to_request(inputs, "query", period).masking(Masking::Off);
     let request = query.declare_needs(request).with_calls_if_asked();
 

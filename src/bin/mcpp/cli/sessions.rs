@@ -7,7 +7,7 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
 use tempfile::NamedTempFile;
 
-use super::inputs::{InputFlags, InputReader};
+use super::inputs::{InputFlags, InputReader, users};
 use super::run_report::report_gaps;
 use super::terminal::{ColorFlag, has_colour, terminal_width};
 use super::{CommandError, CommandResult, DONE, fail, print_data, print_notice, print_painted};
@@ -44,7 +44,7 @@ pub struct SessionsArgs {
     /// List only the sessions with a failed call.
     #[arg(long)]
     pub failed: bool,
-    /// List only this user's sessions; with --id, show only their calls.
+    /// List only this user's sessions; with --id, show only their calls. A part of the name is enough if only one fits.
     #[arg(long, value_name = "NAME")]
     pub user: Option<String>,
     /// Show the calls of one session: the start of its id, or the protocol's session id.
@@ -70,13 +70,13 @@ pub enum SessionsFormat {
     Json,
 }
 
-/// The inputs with their default. With `--id`, standard input is read twice, from a copy.
+/// The inputs with their default. With `--id` or `--user`, standard input is read twice, from a copy.
 fn complete_inputs(args: &SessionsArgs) -> io::Result<(InputFlags, Option<NamedTempFile>)> {
     let mut input = args.input.clone();
     let named = input.arguments(Subject::Deployments);
     let is_device = std::fs::metadata("/dev/stdin").is_ok_and(|own| own.file_type().is_char_device());
     input.selection.all |= is_device && !input.names_recordings(&named) && !input.names_deployments(&named);
-    if args.id.is_none() || !input.arguments(Subject::Files).has_stdin {
+    if args.id.is_none() && args.user.is_none() || !input.arguments(Subject::Files).has_stdin {
         return Ok((input, None));
     }
 
@@ -91,12 +91,15 @@ fn complete_inputs(args: &SessionsArgs) -> io::Result<(InputFlags, Option<NamedT
 
 /// Runs `mcpp sessions`.
 pub fn run(args: &SessionsArgs) -> CommandResult {
-    mcpp::pipeline::expr::set_now(unix_now());
+    args.input.set_clock(Some(unix_now()));
     let (input, _copy) = complete_inputs(args)
         .map_err(|cause| fail(format!("cannot copy standard input: {cause}; name a file instead")))?;
     let period = input.period(unix_now())?;
     let is_text = args.format == SessionsFormat::Text;
     let inputs = input.resolve_for_report(&input.arguments(Subject::Files), period)?;
+    let full_name = |name: &String| users::full_name(name, &input, inputs.clone(), period, Masking::All);
+    let user = args.user.as_ref().map(full_name).transpose()?.flatten().or(args.user.clone());
+    let args = &SessionsArgs { user, ..args.clone() };
     let request = |period| {
         input
             .to_request(inputs.clone(), "sessions", period)

@@ -8,12 +8,11 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::base::event::field::exported_as;
 use crate::base::event::pod::scoped_name;
-use crate::base::event::{Batch, CallSignal, Field, Origin, RowFlags, Signals};
+use crate::base::event::{Batch, CallSignal, Event, Field, Origin, RowFlags, Signals};
 use crate::base::text::human::blank_controls;
 use crate::mcp::calls::conversation::is_relay_logger;
 use crate::mcp::calls::signal_evidence::SignalEvidence;
 use crate::mcp::calls::tool_events::for_each_tool_row;
-use crate::pipeline::expr::operations::OperationKind;
 use crate::pipeline::expr::{EvalScratch, Expr};
 
 use super::cells_of;
@@ -88,19 +87,16 @@ struct ServerSignals {
 /// Compares the signals that a gate reads with those that each server's log shows.
 #[derive(Debug, Default)]
 pub(super) struct CallWatch {
-    /// Each signal that the gate reads, with the condition under which it does.
+    /// Each signal that the gate reads, with the gate.
     reads: Vec<(CallSignal, Expr)>,
     servers: Mutex<BTreeMap<Server, ServerSignals>>,
 }
 
 impl CallWatch {
     pub(super) fn new(gate: &Expr) -> CallWatch {
-        let reads = gate.operations().into_iter().filter_map(|operation| match operation.kind {
-            OperationKind::Read(field) | OperationKind::Test(field) => {
-                Some((signal_of(field)?, operation.guard))
-            }
-            OperationKind::Compare { .. } => None,
-        });
+        let is_read =
+            |signal: &CallSignal| gate.field_uses().iter().any(|used| signal_of(used.field) == Some(*signal));
+        let reads = CallSignal::ALL.into_iter().filter(is_read).map(|signal| (signal, gate.clone()));
         CallWatch { reads: reads.collect(), servers: Mutex::default() }
     }
 
@@ -145,10 +141,12 @@ impl CallWatch {
         for at in batch.alive() {
             let row = &batch.rows[at];
             let Some(needed) = all.get_mut(usize::from(row.origin)) else { continue };
-            for (signal, guard) in &self.reads {
+            for (signal, gate) in &self.reads {
                 if !needed[*signal] && !row.flags.has(RowFlags::DAMAGED) && batch.lifecycle_kind(at).is_none()
                 {
-                    needed[*signal] = guard.eval(batch, at, &mut scratch);
+                    needed[*signal] = gate.reaches(Event { batch, index: at }, &mut scratch, &|field| {
+                        signal_of(field) == Some(*signal)
+                    });
                 }
             }
         }

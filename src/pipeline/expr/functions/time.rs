@@ -9,6 +9,7 @@ use crate::base::event::time_resolution::{DefaultZone, ZoneState, resolve};
 use crate::base::event::{NO_TIME, Nanos, SECOND, Value};
 use crate::base::lexer::timestamp::{self, LineTime};
 use crate::base::text::template::write_value;
+use crate::pipeline::expr::ZONE;
 use crate::pipeline::expr::arithmetic::{self, Operator};
 use crate::pipeline::expr::value::quantity;
 
@@ -31,12 +32,17 @@ pub(super) fn parse<'a>(call: &Invocation<'a>, out: &'a mut Vec<u8>) -> Option<V
     let (row, read_at) = (call.event.row(), call.event.batch.read_at);
     let near = [row.timestamp, row.engine_time].into_iter().find(|time| *time != NO_TIME).unwrap_or(read_at);
     let time = match &call.compiled.time_format {
-        Some(items) => parse_formatted(text, items, near, call.compiled.zone)?,
+        Some(items) => parse_formatted(text, items, near, zone_of(call))?,
         None => timestamp::parse_time(text.as_bytes())
             .or_else(|| timestamp::parse_epoch_text(text.as_bytes()))
             .or_else(|| parse_short(text))?,
     };
-    resolve(time, NO_TIME, near, call.compiled.zone, &mut ZoneState::default()).0.map(Value::Time)
+    resolve(time, NO_TIME, near, zone_of(call), &mut ZoneState::default()).0.map(Value::Time)
+}
+
+/// The zone that the call names, or else that of the command. `None` is UTC.
+fn zone_of(call: &Invocation<'_>) -> Option<DefaultZone> {
+    call.compiled.zone.or(ZONE.get().copied().filter(|zone| *zone != DefaultZone::Fixed(0)))
 }
 
 fn from_epoch(value: Value<'_>, unit: Nanos) -> Option<Value<'static>> {
@@ -132,7 +138,7 @@ fn parse_formatted(
 pub(super) fn format<'a>(call: &Invocation<'a>, out: &'a mut Vec<u8>) -> Option<Value<'a>> {
     let Value::Time(nanos) = quantity(call.values[0])? else { return None };
     let (time, items) = (DateTime::from_timestamp_nanos(nanos), call.compiled.time_format.as_ref()?.iter());
-    let formatted = match call.compiled.zone {
+    let formatted = match zone_of(call) {
         None => time.format_with_items(items),
         Some(zone @ DefaultZone::Fixed(_)) => zone.show(nanos).format_with_items(items),
         Some(DefaultZone::Named(zone)) => time.with_timezone(&zone).format_with_items(items),

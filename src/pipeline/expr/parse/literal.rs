@@ -9,7 +9,7 @@ use super::operand::is_percent_sign;
 use super::{ExprParser, is_word, recover, skip_space};
 use crate::base::config::{suggest, units};
 use crate::base::event::Level;
-use crate::pipeline::expr::{CompareOp, Literal, LiteralValue};
+use crate::pipeline::expr::{CompareOp, Literal, LiteralValue, parse_time};
 
 type ValueResult<'a, T> = IResult<&'a str, T>;
 
@@ -138,7 +138,7 @@ impl<'a> ExprParser<'a> {
         let date: ValueResult<'_, &str> = peek(recognize((digit1, char('-'), digit1))).parse(text);
         if date.is_ok() {
             let help = Some("write 2026-01-27 or 2026-01-27T16:47Z".into());
-            return units::parse_time(text, true)
+            return parse_time(text)
                 .map(LiteralValue::Time)
                 .ok_or_else(|| (format!("`{text}` is not a time"), help));
         }
@@ -206,7 +206,7 @@ impl LiteralValue {
     pub(super) fn text(text: String) -> LiteralValue {
         LiteralValue::Text {
             level: Level::parse(text.as_bytes()),
-            time: units::parse_time(&text, true),
+            time: parse_time(&text),
             number: text.parse().ok().filter(|n: &f64| n.is_finite()),
             text: text.into_bytes().into(),
         }

@@ -4,7 +4,7 @@ use crate::base::config::document::NodeValue;
 use crate::base::config::suggest;
 use crate::base::event::Field;
 
-use super::fields::{FieldSet, is_added_late, reference};
+use super::fields::{FieldSet, reference};
 use super::patterns::regex_from_go;
 use super::setting::Setting;
 use super::tree::quote;
@@ -121,12 +121,10 @@ fn has_field(name: &Setting, fields: &FieldSet) -> Predicate {
 
 /// Whether an event has a field in Filebeat at this point.
 pub(super) fn is_taken(name: &str, fields: &FieldSet) -> Predicate {
-    let is_pending = |name: &str| fields.is_in_input && fields.metadata.contains(name) && is_added_late(name);
     let exists = |name: &String| match name.as_str() {
         "@timestamp" => Predicate::Constant(true),
         "message" => Predicate::Expression("message != \"\"".into()),
-        _ if is_pending(name) && !fields.is_open => Predicate::Constant(false),
-        _ if fields.names.contains(name) && !is_pending(name) => {
+        _ if fields.names.contains(name) => {
             Predicate::Expression(format!("exists({})", reference(&fields.mcpp_name(name))))
         }
         _ => Predicate::Expression(format!("exists({})", reference(&format!("record.{name}")))),
@@ -164,7 +162,11 @@ fn compare(kind: &str, name: &str, value: &Setting, fields: &FieldSet) -> Predic
         "contains" => format!("{field} contains {}", quote(value.text())),
         "network" => format!("ip_in({field}, [{}])", networks(value).join(", ")),
         "equals" if matches!(value.to_node().value, NodeValue::Text { .. }) => {
-            format!("{field} == {}", quote(value.text()))
+            match value.text() {
+                // In Filebeat, a missing field equals nothing.
+                "" => format!("(exists({field}) and {field} == \"\")"),
+                text => format!("{field} == {}", quote(text)),
+            }
         }
         _ => format!("{field} {operator} {}", value.text()),
     })

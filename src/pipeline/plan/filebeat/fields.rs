@@ -181,7 +181,9 @@ impl FieldSet {
         let is_decoded = self.is_open
             && (name.starts_with("agent.")
                 || name.starts_with("host.") && !self.names.contains("host.hostname"));
-        let is_unavailable = !is_decoded && UNAVAILABLE.iter().any(|start| name.starts_with(start));
+        let comes_later = self.is_in_input && is_added_late(name);
+        let is_unavailable =
+            !is_decoded && !comes_later && UNAVAILABLE.iter().any(|start| name.starts_with(start));
         if !self.is_known(name) && (self.is_strict || is_unavailable) {
             setting.error(
                 &format!("mcpp does not provide `{shown}` here"),

@@ -9,7 +9,7 @@ use crate::base::lexer::encoding::TextEncoding;
 use crate::pipeline::sources::container_files::is_docker_path;
 
 use super::condition::Predicate;
-use super::fields::is_added_late;
+use super::fields::{is_added_late, reference};
 use super::line_options::{LineOptions, LineSource};
 use super::modules::Fileset;
 use super::patterns::{glob_from_regex, regex_from_go, split_container_values};
@@ -168,7 +168,9 @@ impl<'a> FilebeatInput<'a> {
         out.fields.is_in_input = true;
         self.lines.translate(&mut out);
         system_inputs::rename_fields(self.kind, &mut out);
-        self.add_metadata(root, &mut out);
+        // Filebeat adds the host and the agent after an input's processors. Without any, one stage adds all.
+        let has_processors = !self.section.items_at("processors").is_empty();
+        self.add_metadata(root, &mut out, &|name| !has_processors || !is_added_late(name));
         if self.discovery == Some(Discovery::Kubernetes) {
             out.add_pod();
         }
@@ -176,6 +178,9 @@ impl<'a> FilebeatInput<'a> {
         out.add_fields_and_tags(root);
         out.add_fields_and_tags(self.section);
         processors::translate(self.section.items_at("processors"), &mut out);
+        if has_processors {
+            self.add_late_metadata(root, &mut out);
+        }
         if self.discovery.is_some() {
             self.check_reads_container_log();
         }
@@ -344,8 +349,24 @@ impl<'a> FilebeatInput<'a> {
         }
     }
 
-    /// Adds the fields that Filebeat puts on every event.
-    fn add_metadata(&self, root: &Setting, out: &mut StageList) {
+    /// Adds the host and the agent, around the values that the input has given their fields.
+    fn add_late_metadata(&self, root: &Setting, out: &mut StageList) {
+        let own = out.fields.names.iter().filter(|name| is_added_late(name));
+        let own =
+            Vec::from_iter(own.map(|name| (name.clone(), format!("mcpp_own_{}", name.replace('.', "_")))));
+        if !own.is_empty() {
+            out.set(own.iter().map(|(name, copy)| (copy, format!("({})", reference(name)))));
+        }
+        self.add_metadata(root, out, &is_added_late);
+        if !own.is_empty() {
+            out.set(own.iter().map(|(name, copy)| (name, format!("({})", reference(copy)))));
+            out.push("drop", list(own.iter().map(|(_, copy)| text(copy))));
+            own.iter().for_each(|(_, copy)| _ = out.fields.names.remove(copy));
+        }
+    }
+
+    /// Adds the wanted ones of the fields that Filebeat puts on every event.
+    fn add_metadata(&self, root: &Setting, out: &mut StageList, is_wanted: &dyn Fn(&str) -> bool) {
         let constants = [
             ("input.type", Some(text(self.ty))),
             ("agent.type", Some(text("filebeat"))),
@@ -358,6 +379,7 @@ impl<'a> FilebeatInput<'a> {
         ];
         let constants = constants.into_iter().filter_map(|(name, value)| Some((name, value?)));
         let constants = constants.chain(self.fileset.iter().flat_map(Fileset::fields));
+        let constants = constants.filter(|(name, _)| is_wanted(name));
         let mut settings =
             vec![("fields", map(constants.map(|(name, value)| (out.fields.add(name), value))))];
         let options: [(&str, &[&str], bool); 4] = [
@@ -366,14 +388,16 @@ impl<'a> FilebeatInput<'a> {
             ("offset", &["log.offset"], self.reads_files()),
             ("image", &["container.image.name"], self.kind == "docker"),
         ];
-        for (option, names, _) in options.into_iter().filter(|(.., is_wanted)| *is_wanted) {
+        for (option, names, _) in
+            options.into_iter().filter(|(_, names, applies)| *applies && is_wanted(names[0]))
+        {
             out.fields.names.extend(names.iter().map(|name| (*name).to_owned()));
             settings.push((option, flag(true)));
         }
-        if root.get("name").is_none() {
+        if root.get("name").is_none() && is_wanted("host.name") {
             settings.push(("host_into", text(out.fields.add("host.name"))));
         }
-        if self.kind == "docker" {
+        if self.kind == "docker" && is_wanted("docker.container.labels") {
             settings.push(("labels_into", text(out.fields.add("docker.container.labels"))));
         }
         out.push("enrich", map(settings));
@@ -381,7 +405,7 @@ impl<'a> FilebeatInput<'a> {
         let added =
             out.fields.names.iter().filter(|name| is_added_late(name) || METADATA.contains(&name.as_str()));
         out.fields.metadata = added.cloned().collect();
-        if out.fields.is_open {
+        if out.fields.is_open && is_wanted("host.name") {
             out.prefer_decoded(&is_added_late, false);
         }
     }

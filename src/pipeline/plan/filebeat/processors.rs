@@ -216,9 +216,16 @@ fn without_overwriting(
 ) -> Option<()> {
     let fails_whole = options.get("fail_on_error").is_none() || options.is_on("fail_on_error");
     let (mut applied, mut conflicts, mut freed) = (out.branch(), Vec::new(), Vec::new());
+    let mut filled: Vec<(&str, &str)> = Vec::new();
     for pair in options.require("fields")?.items() {
         let (from, to) = (pair.require("from")?, pair.require("to")?.text());
         if fails_whole {
+            // An earlier pair fills the target, if the event has that pair's source.
+            let earlier = filled.iter().filter(|(_, target)| *target == to);
+            conflicts.extend(earlier.map(|(source, _)| (to, is_taken(source, &out.fields))));
+            filled.retain(|(_, target)| verb != "rename" || *target != from.text());
+            filled.push((from.text(), to));
+
             let is_freed = freed.iter().any(|old| to == *old || to.starts_with(&format!("{old}.")));
             conflicts.extend((!is_freed).then(|| (to, is_taken(to, &out.fields))));
             freed.extend((verb == "rename").then(|| from.text()));

@@ -3,7 +3,7 @@
 use crate::base::config::document::{Node, NodeValue};
 
 use super::condition::Predicate;
-use super::fields::{DECODED_MESSAGE, FieldSet, is_added_late, nested_name, reference};
+use super::fields::{DECODED_MESSAGE, FieldSet, nested_name, reference};
 use super::patterns::split_container_values;
 use super::setting::Setting;
 use super::tree::{flag, list, map, quote, text};
@@ -207,11 +207,7 @@ impl StageList {
         valid.fields.expands_keys |= options.is_on("expand_keys");
         valid.fields.is_open |= target.is_empty();
         if target.is_empty() && !consumes {
-            let is_in_input = self.fields.is_in_input;
-            valid.prefer_decoded(
-                &|name| overwrites || is_in_input && is_added_late(name),
-                overwrites && !is_in_input,
-            );
+            valid.prefer_decoded(&|_| overwrites, overwrites && !self.fields.is_in_input);
         }
         if target.is_empty() && (consumes || overwrites) {
             let time = overwrites.then(|| text("timestamp"));

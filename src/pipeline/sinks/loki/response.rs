@@ -26,6 +26,9 @@ pub const RESPONSE_LIMIT: usize = 8 << 20;
 /// Error text for a tenant whose ingestion is temporarily blocked. The status is configurable in Loki and may be 400.
 const BLOCKED: &str = "ingestion blocked for user";
 
+/// Error text for a new stream of a tenant that has too many.
+const STREAM_LIMIT: &str = "active stream limit exceeded";
+
 /// Follows the number of a distributor's errors with one message.
 const COUNTED: &str = " errors like: ";
 
@@ -63,6 +66,9 @@ pub fn interpret(
     }
     if status == 429 {
         states.record_omission(push);
+        if split_at_phrase(&text, STREAM_LIMIT).is_some() {
+            states.record_stream_limit(push, unix_now());
+        }
     }
 
     let attribution = match from_ignored_list(&text, push, reply) {
@@ -275,6 +281,13 @@ fn from_limits(text: &str, push: &Push<'_>, reply: &HttpResponse) -> Attribution
         !reply.is_truncated && messages.iter().all(|(_, message)| EntryLimit::parse(message).is_some());
     if is_complete && unexplained == 0 {
         store_busy(push.entries(), &mut results);
+    } else if let [(count, message)] = messages[..]
+        && is_complete
+        && count == push.len
+        && count > 1
+    {
+        // Loki has counted every entry, for example because of attributes that they share.
+        results.fill(FrameResult::Rejected(Rejection { status: Some(400), reason: reply.quote(message) }));
     }
     Attribution { results, cutoff }
 }

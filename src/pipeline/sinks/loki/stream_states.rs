@@ -6,7 +6,8 @@
 //! * An entry is *safe* if it is recent, or if Loki has lately stored an older one in its stream and nothing an hour newer.
 //! * Other entries are sent as a *probe*, which has one stream. Its answer makes the later ones safe, so a backlog costs about
 //!   one more request for each stream.
-//! * New streams do not share a push with known ones. The last is then refused too if the tenant has too many.
+//! * New streams do not share a push with known ones. The last is then refused too if the tenant has too many. But one that
+//!   seems new may exist, so each goes alone after such a refusal, and so do the first few after a start.
 //! * A push that spans over an hour is behind itself once it is stored. If its answer gets lost, the cutoff that Loki names for the
 //!   repetition shows whether it was.
 //!
@@ -36,6 +37,9 @@ const VALIDITY: Nanos = 5 * MINUTE;
 /// A stream counts as new again after this pause. Loki closes it after 30 minutes.
 const IDLE: Nanos = 20 * MINUTE;
 
+/// After a start, this many streams get a push of their own.
+const FIRST_STREAMS: usize = 32;
+
 /// The limit on the times of entries that an answer names, in whole seconds.
 #[derive(Clone, Copy, Debug)]
 pub enum Cutoff {
@@ -60,6 +64,10 @@ pub struct StreamStates(Mutex<States>);
 #[derive(Debug, Default)]
 struct States {
     last_sent: FxHashMap<u64, Nanos>,
+    /// The streams in which Loki has stored an entry.
+    known: FxHashSet<u64>,
+    /// When Loki has last refused a new stream.
+    stream_limit_at: Option<Nanos>,
     accepted: FxHashMap<u64, Acceptance>,
     /// The latest [`Cutoff::Behind`].
     behind: FxHashMap<u64, Learned>,
@@ -108,15 +116,15 @@ impl StreamStates {
     /// The indices of the frames to send first; `None` if all can go together.
     pub fn first_part(&self, push: &Push<'_>, now: Nanos) -> Option<Vec<usize>> {
         let states = self.lock();
-        let is_new = |stream: &&PushStream<'_>| !states.last_sent.contains_key(&stream.key);
         let part =
             push.streams.iter().find_map(|stream| states.probe(push, stream, now)).unwrap_or_else(|| {
-                push.streams
-                    .iter()
-                    .filter(is_new)
-                    .flat_map(|stream| &stream.entries)
-                    .map(|entry| entry.index)
-                    .collect()
+                let mut new =
+                    Vec::from_iter(push.streams.iter().filter(|stream| !states.known.contains(&stream.key)));
+                let is_at_limit = states.stream_limit_at.is_some_and(|at| now - at < IDLE);
+                if is_at_limit || states.known.len() + new.len() <= FIRST_STREAMS {
+                    new.truncate(1);
+                }
+                new.iter().flat_map(|stream| &stream.entries).map(|entry| entry.index).collect()
             });
         (1..push.len).contains(&part.len()).then_some(part)
     }
@@ -189,6 +197,13 @@ impl StreamStates {
         states.forget_settled(push, &|entry| results[entry.index] != FrameResult::Busy);
     }
 
+    /// Notes that Loki has refused a new stream. It may be any of the push, if Loki has closed that meanwhile.
+    pub fn record_stream_limit(&self, push: &Push<'_>, now: Nanos) {
+        let mut states = self.lock();
+        states.stream_limit_at = Some(now);
+        push.streams.iter().for_each(|stream| _ = states.known.remove(&stream.key));
+    }
+
     /// Notes that Loki has left out entries of a push for a reason that a repetition will not show.
     pub fn record_omission(&self, push: &Push<'_>) {
         self.lock().forget_settled(push, &|_| true);
@@ -236,6 +251,9 @@ impl States {
     }
 
     fn record_stored(&mut self, push: &Push<'_>, is_stored: &dyn Fn(&PushEntry<'_>) -> bool, now: Nanos) {
+        let stored = push.streams.iter().filter(|stream| stream.entries.iter().any(is_stored));
+        self.known.extend(stored.map(|stream| stream.key));
+
         // A later cutoff could now follow from these entries.
         for stream in push.streams.iter().filter(|_| !self.unconfirmed.is_empty()).collect::<Vec<_>>() {
             let newest = stream.entries.iter().filter(|entry| is_stored(entry)).map(|entry| entry.time).max();
@@ -278,6 +296,7 @@ impl States {
         }
         self.pruned_at = now;
         self.last_sent.retain(|_, at| now - *at < IDLE);
+        self.known.retain(|key| self.last_sent.contains_key(key));
         self.unconfirmed.retain(|key, _| self.last_sent.contains_key(key));
         self.accepted.retain(|_, accepted| accepted.from.time_at(now).is_some());
         self.behind.retain(|_, known| known.time_at(now).is_some());

@@ -3,6 +3,7 @@
 //! Its settings choose the attributes of a resource that become labels. So each resource may be a stream of its own, or share
 //! one with the others of its service.
 
+use opentelemetry_proto::tonic::common::v1::KeyValue;
 use opentelemetry_proto::tonic::common::v1::any_value::Value as Any;
 use opentelemetry_proto::tonic::logs::v1::LogRecord;
 use opentelemetry_proto::tonic::resource::v1::Resource;
@@ -51,13 +52,25 @@ impl EntryFormat for LokiFormat {
 
     fn size(&self, body: &[u8]) -> EntrySize {
         let record = LogRecord::decode(body).unwrap_or_default();
-        let text_len =
-            |value: Option<&Any>| if let Some(Any::StringValue(text)) = value { text.len() } else { 0 };
-        let values = record.attributes.iter().filter_map(|pair| pair.value.as_ref());
-        EntrySize {
-            line: text_len(record.body.as_ref().and_then(|body| body.value.as_ref())),
-            pairs: record.attributes.len(),
-            metadata: values.map(|value| text_len(value.value.as_ref())).sum(),
+        let line = match record.body.and_then(|body| body.value) {
+            Some(Any::StringValue(text)) => text.len(),
+            _ => 0,
+        };
+        let mut size = EntrySize { line, ..EntrySize::default() };
+        add_attributes(&record.attributes, &mut size);
+        size
+    }
+}
+
+/// Loki flattens a map to one pair for each of its values.
+fn add_attributes(attributes: &[KeyValue], size: &mut EntrySize) {
+    for pair in attributes {
+        match pair.value.as_ref().and_then(|value| value.value.as_ref()) {
+            Some(Any::KvlistValue(map)) => add_attributes(&map.values, size),
+            value => {
+                size.pairs += 1;
+                size.metadata += if let Some(Any::StringValue(text)) = value { text.len() } else { 0 };
+            }
         }
     }
 }

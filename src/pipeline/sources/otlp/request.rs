@@ -25,6 +25,9 @@ const MAX_DEPTH: usize = 24;
 const MAX_RESOURCE_ATTRIBUTES: usize = 1024;
 const MAX_RESOURCE_BYTES: usize = 128 << 10;
 
+/// The attribute with the number of those that are beyond these limits.
+const DROPPED_ATTRIBUTES: &str = "mcpp.dropped_attributes";
+
 /// The names of `SpanKind` and `StatusCode`, by number.
 const SPAN_KINDS: [&str; 6] = ["", "internal", "server", "client", "producer", "consumer"];
 const STATUS_CODES: [&str; 3] = ["", "ok", "error"];
@@ -97,19 +100,25 @@ struct LineWriter {
 
 impl LineWriter {
     fn resource(&mut self, resource: WireValue<'_>, schema_url: &[u8]) -> Result<(), RequestError> {
-        let (start, mut count) = (self.out.len(), 0);
+        let (start, mut kept, mut dropped) = (self.out.len(), 0, 0);
         self.out.extend_from_slice(b"{\"resource\":{");
-        self.attributes(resource, (1, "attributes"), MAX_DEPTH)?;
-        self.out.push(b'}');
-        self.text("schema_url", schema_url);
-
-        resource.for_each((1, "attributes"), |_| {
-            count += 1;
+        resource.for_each((1, "attributes"), |attribute| {
+            let before = self.out.len();
+            self.attribute(attribute, MAX_DEPTH)?;
+            // A refusal would lose the request's other resources too, because senders do not repeat it.
+            if kept == MAX_RESOURCE_ATTRIBUTES || self.out.len() - start > MAX_RESOURCE_BYTES {
+                self.out.truncate(before);
+                dropped += 1;
+            } else {
+                kept += 1;
+            }
             Ok(())
         })?;
-        if count > MAX_RESOURCE_ATTRIBUTES || self.out.len() - start > MAX_RESOURCE_BYTES {
-            return Err(resource.malformed("a resource of at most 1,024 attributes and 128 KiB"));
+        if dropped > 0 {
+            self.literal(DROPPED_ATTRIBUTES, dropped);
         }
+        self.out.push(b'}');
+        self.text("schema_url", schema_url);
         self.end_line()
     }
 
@@ -220,11 +229,13 @@ impl LineWriter {
         list: FieldName,
         depth: usize,
     ) -> Result<(), RequestError> {
-        message.for_each(list, |attribute| {
-            let [key, value] = attribute.fields([(1, "key"), (2, "value")])?;
-            self.key(&key.text()?);
-            self.value(value, depth)
-        })
+        message.for_each(list, |attribute| self.attribute(attribute, depth))
+    }
+
+    fn attribute(&mut self, attribute: WireValue<'_>, depth: usize) -> Result<(), RequestError> {
+        let [key, value] = attribute.fields([(1, "key"), (2, "value")])?;
+        self.key(&key.text()?);
+        self.value(value, depth)
     }
 
     /// Writes an `AnyValue`. Bytes become base64, and numbers that JSON lacks become strings.

@@ -11,8 +11,11 @@ use serde_json::{Value as Json, json};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::distinct_count::DistinctCounter;
+pub use super::event_order::EventOrder;
+use super::event_order::{is_before, text};
 use super::quantiles::Quantiles;
-use crate::base::event::Nanos;
+use super::spread::Spread;
+use super::value_list::ValueList;
 use crate::base::metrics::ExactSum;
 use crate::pipeline::stages::aggregator::OwnedValue;
 
@@ -38,6 +41,8 @@ pub enum AccumulatorKind {
     Different,
     Often,
     Percentiles,
+    Spread,
+    List,
 }
 
 /// The running state of an aggregate function.
@@ -53,10 +58,9 @@ pub enum Accumulator {
     Different(DistinctCounter),
     Often(HashMap<String, u64>),
     Percentiles { values: Quantiles, unit: ValueUnit },
+    Spread { spread: Spread, unit: ValueUnit },
+    List(ValueList),
 }
-
-/// Sort key of an event: its time, then its sequence number in the log.
-pub type EventOrder = (Nanos, u64);
 
 /// The unit of a number. Mixed units resolve to the greatest variant, which loses no precision.
 #[derive(
@@ -78,6 +82,10 @@ impl AccumulatorKind {
             AccumulatorKind::Sum => {
                 Accumulator::Sum { sum: ExactSum::default(), count: 0, unit: ValueUnit::default() }
             }
+            AccumulatorKind::Spread => {
+                Accumulator::Spread { spread: Spread::default(), unit: ValueUnit::default() }
+            }
+            AccumulatorKind::List => Accumulator::List(ValueList::default()),
             AccumulatorKind::Least => Accumulator::Least(None),
             AccumulatorKind::Greatest => Accumulator::Greatest(None),
             AccumulatorKind::First => Accumulator::First(None),
@@ -90,9 +98,15 @@ impl AccumulatorKind {
         }
     }
 
-    /// Whether the accumulator becomes a sketch for many values.
+    /// Whether the accumulator becomes a sketch, or is cut, for many values.
     pub fn may_estimate(self) -> bool {
-        matches!(self, AccumulatorKind::Different | AccumulatorKind::Often | AccumulatorKind::Percentiles)
+        matches!(
+            self,
+            AccumulatorKind::Different
+                | AccumulatorKind::Often
+                | AccumulatorKind::Percentiles
+                | AccumulatorKind::List
+        )
     }
 
     /// Whether the accumulator needs numeric input.
@@ -100,6 +114,7 @@ impl AccumulatorKind {
         matches!(
             self,
             AccumulatorKind::Sum
+                | AccumulatorKind::Spread
                 | AccumulatorKind::Least
                 | AccumulatorKind::Greatest
                 | AccumulatorKind::Percentiles
@@ -117,11 +132,6 @@ pub fn number(value: &OwnedValue) -> Option<(f64, ValueUnit)> {
         OwnedValue::Time(_) | OwnedValue::Bool(_) | OwnedValue::Text(_) | OwnedValue::Json(_) => return None,
     };
     number.is_finite().then_some((number, unit))
-}
-
-/// Compares by event order. Ties between containers are broken by value, so the result is deterministic.
-fn is_before(a: (EventOrder, &OwnedValue), b: (EventOrder, &OwnedValue)) -> bool {
-    a.0 < b.0 || a.0 == b.0 && text(a.1) < text(b.1)
 }
 
 /// Compares numbers and times.
@@ -186,6 +196,12 @@ impl Accumulator {
                     *last = Some((order, value.clone()));
                 }
             }
+            Accumulator::Spread { spread, unit } => {
+                let Some((n, value_unit)) = number(value) else { return false };
+                spread.add(n);
+                *unit = value_unit.max(*unit);
+            }
+            Accumulator::List(list) => list.add(order, value),
             Accumulator::Different(different) => different.add(xxh3_64(text(value).as_bytes())),
             Accumulator::Often(counts) => *counts.entry(text(value)).or_default() += 1,
             Accumulator::Percentiles { values, unit } => {
@@ -228,6 +244,11 @@ impl Accumulator {
             ) => {
                 mine.add(at, &value);
             }
+            (Accumulator::Spread { spread, unit }, Accumulator::Spread { spread: more, unit: of }) => {
+                spread.merge(more);
+                *unit = of.max(*unit);
+            }
+            (Accumulator::List(mine), Accumulator::List(theirs)) => mine.merge(&theirs),
             (Accumulator::Different(mine), Accumulator::Different(theirs)) => mine.merge(theirs),
             (Accumulator::Often(mine), Accumulator::Often(theirs)) => {
                 for (text, count) in theirs {
@@ -258,6 +279,7 @@ impl Accumulator {
                 _ => 0,
             },
             Accumulator::Different(different) => different.heap_size(),
+            Accumulator::List(list) => list.heap_size(),
             Accumulator::Percentiles { values, .. } => values.heap_size(),
             _ => 0,
         }
@@ -271,11 +293,12 @@ impl Accumulator {
         }
     }
 
-    /// Whether it has given up its exact values for a sketch.
+    /// Whether it has given up its exact values for a sketch, or has left some out.
     pub fn is_estimate(&self) -> bool {
         match self {
             Accumulator::Different(different) => matches!(different, DistinctCounter::Sketch(_)),
             Accumulator::Percentiles { values, .. } => values.is_estimate(),
+            Accumulator::List(list) => list.is_cut(),
             Accumulator::Often(counts) => counts.contains_key(PRUNED_MARK),
             _ => false,
         }
@@ -288,6 +311,8 @@ impl Accumulator {
             Accumulator::Sum { sum, count, unit } => json!([sum.to_json(), count, unit]),
             Accumulator::Least(value) | Accumulator::Greatest(value) => json!(value),
             Accumulator::First(value) | Accumulator::Last(value) => json!(value),
+            Accumulator::Spread { spread, unit } => json!([spread, unit]),
+            Accumulator::List(list) => json!(list),
             Accumulator::Different(different) => different.to_json(),
             Accumulator::Often(counts) => {
                 let mut counts: Vec<_> = counts.iter().collect();
@@ -310,6 +335,10 @@ impl Accumulator {
                 count: saved[1].as_u64()?,
                 unit: read(&saved[2])?,
             },
+            AccumulatorKind::Spread => {
+                Accumulator::Spread { spread: read(&saved[0])?, unit: read(&saved[1])? }
+            }
+            AccumulatorKind::List => Accumulator::List(read(saved)?),
             AccumulatorKind::Least => Accumulator::Least(read(saved)?),
             AccumulatorKind::Greatest => Accumulator::Greatest(read(saved)?),
             AccumulatorKind::First => Accumulator::First(read(saved)?),
@@ -341,17 +370,6 @@ pub fn top_values(counts: &HashMap<String, u64>, limit: usize) -> OwnedValue {
     counts.sort_unstable_by(|a, b| b.1.cmp(a.1).then(a.0.cmp(b.0)));
     let one = |(value, count): &(&String, &u64)| format!("{{\"value\":{},\"count\":{count}}}", json!(value));
     OwnedValue::Json(format!("[{}]", counts.iter().take(limit).map(one).collect::<Vec<_>>().join(",")))
-}
-
-/// Returns a string that identifies the value.
-fn text(value: &OwnedValue) -> String {
-    match value {
-        OwnedValue::Text(text) | OwnedValue::Json(text) => text.clone(),
-        OwnedValue::Int(n) | OwnedValue::Time(n) | OwnedValue::Duration(n) => n.to_string(),
-        OwnedValue::Bytes(n) => n.to_string(),
-        OwnedValue::Float(n) => n.to_string(),
-        OwnedValue::Bool(yes) => yes.to_string(),
-    }
 }
 
 /// Misra-Gries pruning: at twice the limit, subtracts the count of the first value beyond the limit from all counts.
@@ -404,7 +422,10 @@ mod tests {
                 let all = accumulate(keep, &values, 0);
                 let (first, mut second) = (accumulate(keep, &values[..cut], 0), accumulate(keep, &values[cut..], cut));
                 second.merge(first);
-                prop_assert_eq!(second.to_json(), all.to_json());
+                // The moments have rounding errors, and a test of their own.
+                if keep != AccumulatorKind::Spread {
+                    prop_assert_eq!(second.to_json(), all.to_json());
+                }
                 let saved = Accumulator::from_json(keep, &all.to_json()).unwrap();
                 prop_assert_eq!(saved.to_json(), all.to_json());
             }

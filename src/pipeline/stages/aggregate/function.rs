@@ -8,15 +8,17 @@ use crate::pipeline::stages::aggregator::OwnedValue;
 use super::accumulator::{Accumulator, AccumulatorKind, ValueUnit, in_unit, top_values};
 
 /// Each function's name, its accumulator and whether it needs a field. A trailing `#` is a placeholder for a number.
-const FUNCTIONS: [(&str, AccumulatorKind, bool); 12] = [
+const FUNCTIONS: [(&str, AccumulatorKind, bool); 14] = [
     ("count", AccumulatorKind::Count, false),
     ("rate", AccumulatorKind::Count, false),
     ("sum", AccumulatorKind::Sum, true),
     ("avg", AccumulatorKind::Sum, true),
+    ("stddev", AccumulatorKind::Spread, true),
     ("min", AccumulatorKind::Least, true),
     ("max", AccumulatorKind::Greatest, true),
     ("first", AccumulatorKind::First, true),
     ("last", AccumulatorKind::Last, true),
+    ("list", AccumulatorKind::List, true),
     ("distinct", AccumulatorKind::Different, true),
     ("median", AccumulatorKind::Percentiles, true),
     ("p#", AccumulatorKind::Percentiles, true),
@@ -137,9 +139,9 @@ impl AggregateFunction {
         Ok(match (self.function, self.accumulator) {
             ("rate", _) => FieldType::Float,
             (_, AccumulatorKind::Count | AccumulatorKind::Different) => FieldType::Int,
-            ("avg" | "median", _) if number_type == FieldType::Int => FieldType::Float,
+            ("avg" | "median" | "stddev", _) if number_type == FieldType::Int => FieldType::Float,
             (_, AccumulatorKind::First | AccumulatorKind::Last) => ty.unwrap_or(FieldType::Json),
-            (_, AccumulatorKind::Often) => FieldType::Json,
+            (_, AccumulatorKind::Often | AccumulatorKind::List) => FieldType::Json,
             _ => number_type,
         })
     }
@@ -165,12 +167,19 @@ impl AggregateFunction {
                     _ => in_unit(sum, *unit),
                 })
             }
+            (Accumulator::Spread { spread, unit: ValueUnit::Int }, _) => {
+                spread.deviation().map(OwnedValue::Float)
+            }
+            (Accumulator::Spread { spread, unit }, _) => spread.deviation().map(|n| in_unit(n, *unit)),
+            (Accumulator::List(list), _) => list.to_value(),
             (Accumulator::Least(value) | Accumulator::Greatest(value), _) => value.clone(),
             (Accumulator::First(value) | Accumulator::Last(value), _) => {
                 value.as_ref().map(|(_, value)| value.clone())
             }
             (Accumulator::Different(different), _) => Some(OwnedValue::Int(different.count())),
-            (Accumulator::Often(counts), _) => Some(top_values(counts, self.number as usize)),
+            (Accumulator::Often(counts), _) => {
+                (!counts.is_empty()).then(|| top_values(counts, self.number as usize))
+            }
             // The median may fall between two integers.
             (Accumulator::Percentiles { values, unit: ValueUnit::Int }, "median") => {
                 values.median().map(OwnedValue::Float)

@@ -43,6 +43,8 @@ const MAX_OVERLAP: i64 = 1_440;
 /// | `rate`, `rate(FIELD)` | the same per second |
 /// | `sum(FIELD)`, `avg(FIELD)`, `min(FIELD)`, `max(FIELD)` | sum, mean, minimum and maximum of the numeric values |
 /// | `first(FIELD)`, `last(FIELD)` | the value in the first or last event that has the field |
+/// | `stddev(FIELD)` | the standard deviation of the numeric values, as of a sample |
+/// | `list(FIELD)` | the first 100 values, in the order of their events; `window.estimates` names a list that was cut |
 /// | `distinct(FIELD)` | number of distinct values: exact up to 512, then within about 2 % (HyperLogLog) |
 /// | `top5(FIELD)` | the most frequent values and their counts: exact for up to 1000 distinct values |
 /// | `p95(FIELD)`, any other percentile, `median(FIELD)` | exact up to 4096 values, then within 1 % (HDR histogram) |

@@ -1,9 +1,11 @@
 //! `filter` with `before` and `after`: also keeps the events around each match, like `grep -B -A`.
 //!
-//! * Context events come from the same partition (one container's log, one file), in order.
+//! * Context events come from the same partition (one container's log, one file), in order. In a log of several servers, they
+//!   also come from the same server. A line that names none belongs to the one that was named last.
 //! * Events that may precede a match are buffered in the stage state, up to `before` events and [`MAX_BUFFERED_BYTES`].
 //! * Buffered events are pending, so a restart does not change the output.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use serde_json::{Value, json};
@@ -33,21 +35,106 @@ pub struct ContextFilter {
     pub after: usize,
 }
 
-/// The buffered events, and how many events still pass after the last match.
+/// Further servers of one log share their context with the last of these.
+const MAX_SERVERS: usize = 1000;
+
+/// The context of each server of a log.
 #[derive(Clone, Debug, Default)]
 pub struct ContextState {
+    servers: Vec<ServerContext>,
+    /// The index of the server that was named last.
+    current: usize,
+}
+
+/// The buffered events, and how many events still pass after the last match.
+#[derive(Clone, Debug, Default)]
+struct ServerContext {
+    /// `None` until the log names its first server.
+    name: Option<String>,
     buffered: BufferedEvents,
     after_remaining: usize,
+    /// The rows of the current batch that may precede a match.
+    pending: VecDeque<usize>,
+}
+
+impl ServerContext {
+    fn save(&self) -> Value {
+        let waiting: Vec<&OwnedEvent> = self.buffered.iter().map(|event| &**event).collect();
+        json!({ "name": self.name, "left": self.after_remaining, "waiting": waiting })
+    }
+
+    fn restore(saved: &Value) -> Result<ServerContext, String> {
+        Ok(ServerContext {
+            name: saved["name"].as_str().map(str::to_owned),
+            buffered: owned_event::restore_buffered("filter", saved)?,
+            after_remaining: saved["left"].as_u64().and_then(|left| usize::try_from(left).ok()).unwrap_or(0),
+            pending: VecDeque::new(),
+        })
+    }
+}
+
+impl ContextState {
+    /// The context of the server that a row belongs to.
+    fn server_of(&mut self, batch: &Batch, row: usize) -> &mut ServerContext {
+        if self.servers.is_empty() {
+            self.servers.push(ServerContext::default());
+        }
+        let name = &batch.origin(&batch.rows[row]).origin.deployment;
+        let is_named = name.is_some() && *name != batch.partition.origin.origin.deployment;
+        if is_named && self.servers[self.current].name != *name {
+            let known = self.servers.iter().position(|server| server.name.is_none() || server.name == *name);
+            if known.is_none() && self.servers.len() < MAX_SERVERS {
+                self.servers.push(ServerContext::default());
+            }
+            self.current = known.unwrap_or(self.servers.len() - 1);
+            self.servers[self.current].name.clone_from(name);
+        }
+        &mut self.servers[self.current]
+    }
+
+    fn buffered(&self) -> impl Iterator<Item = &Arc<OwnedEvent>> {
+        self.servers.iter().flat_map(|server| &server.buffered)
+    }
+
+    /// Moves the rows that are still pending at the end of a batch into the state.
+    fn buffer(&mut self, batch: &mut Batch) {
+        let mut rows = Vec::new();
+        for (at, server) in self.servers.iter_mut().enumerate() {
+            rows.extend(server.pending.drain(..).map(|row| (row, at)));
+        }
+        if rows.is_empty() {
+            return;
+        }
+        rows.sort_unstable();
+        let events = owned_event::remove_rows(batch, &rows.iter().map(|(row, _)| *row).collect());
+        rows.iter().zip(events).for_each(|((_, at), event)| self.servers[*at].buffered.push_back(event));
+
+        let mut bytes: usize = self.buffered().map(|event| event.size()).sum();
+        while bytes > MAX_BUFFERED_BYTES
+            && let Some(longest) = self.servers.iter_mut().max_by_key(|server| server.buffered.len())
+            && let Some(oldest) = longest.buffered.pop_front()
+        {
+            bytes -= oldest.size();
+            batch.counts.dropped += 1;
+            batch.counts.evicted += 1;
+        }
+    }
 }
 
 impl StageState for ContextState {
     fn pending_keys(&self) -> Vec<EventKey> {
-        self.buffered.iter().map(|event| event.key).collect()
+        let mut keys = Vec::from_iter(self.buffered().map(|event| event.key));
+        keys.sort_unstable();
+        keys
     }
 
+    /// The first server's members are those of the state itself.
     fn save(&self) -> Value {
-        let waiting: Vec<&OwnedEvent> = self.buffered.iter().map(|event| &**event).collect();
-        json!({ "version": VERSION, "left": self.after_remaining, "waiting": waiting })
+        let mut saved = self.servers.first().unwrap_or(&ServerContext::default()).save();
+        saved["version"] = VERSION.into();
+        saved["current"] = self.current.into();
+        saved["others"] = self.servers.iter().skip(1).map(ServerContext::save).collect();
+        saved
     }
 
     fn restore(saved: &Value) -> Result<ContextState, String> {
@@ -55,9 +142,10 @@ impl StageState for ContextState {
         if version != Some(VERSION) {
             return Err(format!("filter: saved state has version {version:?}, expected {VERSION}"));
         }
-        let buffered = owned_event::restore_buffered("filter", saved)?;
-        let left = saved["left"].as_u64().and_then(|left| usize::try_from(left).ok()).unwrap_or(0);
-        Ok(ContextState { buffered, after_remaining: left })
+        let all = [saved].into_iter().chain(saved["others"].as_array().into_iter().flatten());
+        let servers = all.map(ServerContext::restore).collect::<Result<Vec<_>, _>>()?;
+        let current = saved["current"].as_u64().map_or(0, |at| at as usize).min(servers.len() - 1);
+        Ok(ContextState { servers, current })
     }
 }
 
@@ -65,9 +153,7 @@ impl Scan for ContextFilter {
     type State = ContextState;
 
     fn check(&self, input: &Schema, settings: &Settings<'_>, diags: &mut Diags) -> Schema {
-        Map::check(&self.filter, input, settings, diags);
-        // Context events may lack the fields that the condition requires.
-        input.to_filtered()
+        Map::check(&self.filter, input, settings, diags)
     }
 
     fn watch(&mut self, list: &mut StepList<'_>) {
@@ -79,32 +165,33 @@ impl Scan for ContextFilter {
         let mut scratch = FilterScratch::default();
         // Events buffered from earlier batches precede all rows of this one.
         let mut flushed: Vec<Arc<OwnedEvent>> = Vec::new();
-        let mut pending: std::collections::VecDeque<usize> = std::collections::VecDeque::new();
         for row in 0..batch.rows.len() {
             if !batch.rows[row].alive() {
                 continue;
             }
+            let server = state.server_of(batch, row);
             if self.filter.keeps(batch, row, &mut scratch) {
-                flushed.extend(state.buffered.drain(..));
-                pending.clear();
-                state.after_remaining = self.after;
-            } else if state.after_remaining > 0 {
-                state.after_remaining -= 1;
+                flushed.extend(server.buffered.drain(..));
+                server.pending.clear();
+                server.after_remaining = self.after;
+            } else if server.after_remaining > 0 {
+                server.after_remaining -= 1;
             } else {
-                pending.push_back(row);
-                if state.buffered.len() + pending.len() > self.before {
-                    self.drop_oldest(state, &mut pending, batch);
+                server.pending.push_back(row);
+                if server.buffered.len() + server.pending.len() > self.before {
+                    drop_oldest(server, batch);
                 }
             }
         }
-        self.buffer(state, pending, batch);
+        state.buffer(batch);
+        flushed.sort_unstable_by_key(|event| event.key);
         owned_event::prepend(&flushed, batch);
     }
 
     fn flush(&self, state: &mut ContextState, batch: &mut Batch, _now: Nanos, reason: FlushReason) {
         if matches!(reason, FlushReason::EndOfInput | FlushReason::EndOfText) {
-            batch.counts.dropped += state.buffered.len() as u64;
-            state.buffered.clear();
+            batch.counts.dropped += state.buffered().count() as u64;
+            state.servers.iter_mut().for_each(|server| server.buffered.clear());
         }
     }
 
@@ -113,39 +200,11 @@ impl Scan for ContextFilter {
     }
 }
 
-impl ContextFilter {
-    fn drop_oldest(
-        &self,
-        state: &mut ContextState,
-        pending: &mut std::collections::VecDeque<usize>,
-        batch: &mut Batch,
-    ) {
-        if state.buffered.pop_front().is_some() {
-            batch.counts.dropped += 1;
-        } else if let Some(row) = pending.pop_front() {
-            batch.drop_row(row);
-        }
-    }
-
-    /// Moves the rows that are still pending at the end of a batch into the state.
-    fn buffer(
-        &self,
-        state: &mut ContextState,
-        pending: std::collections::VecDeque<usize>,
-        batch: &mut Batch,
-    ) {
-        if pending.is_empty() {
-            return;
-        }
-        state.buffered.extend(owned_event::remove_rows(batch, &pending));
-        let mut bytes: usize = state.buffered.iter().map(|event| event.size()).sum();
-        while bytes > MAX_BUFFERED_BYTES
-            && let Some(oldest) = state.buffered.pop_front()
-        {
-            bytes -= oldest.size();
-            batch.counts.dropped += 1;
-            batch.counts.evicted += 1;
-        }
+fn drop_oldest(server: &mut ServerContext, batch: &mut Batch) {
+    if server.buffered.pop_front().is_some() {
+        batch.counts.dropped += 1;
+    } else if let Some(row) = server.pending.pop_front() {
+        batch.drop_row(row);
     }
 }
 

@@ -1,7 +1,8 @@
 //! Warns once of each guess that the times of a log have needed.
 
 use super::state::ParseState;
-use crate::base::event::time_resolution::ZoneUse;
+use crate::base::event::log_zone::LogZone;
+use crate::base::event::time_resolution::{DefaultZone, ZoneUse};
 
 /// The guesses so far.
 #[derive(Clone, Copy, Default)]
@@ -30,9 +31,10 @@ impl TimeGuesses {
             );
         }
         if self.of_zone && !known.of_zone {
+            let zone = LogZone::Neither.to_zone().unwrap_or(DefaultZone::Fixed(0));
             tracing::warn!(
                 log = %log,
-                "times without a zone are read as UTC, because nothing shows that they are local; set `--timezone` or `timezone:`"
+                "times without a zone are read as {zone}, because nothing shows their zone; set `--timezone` or `timezone:`"
             );
         }
         if self.has_contradiction && !known.has_contradiction {

@@ -1,8 +1,10 @@
 //! Judges what one event says about a step.
 
+use std::sync::OnceLock;
+
 use crate::base::event::field::{FILE, RECORD_PREFIX};
 use crate::base::event::{Batch, Field, RowFlags, Value};
-use crate::pipeline::expr::{EvalScratch, Expr, ValueExpr};
+use crate::pipeline::expr::{EvalScratch, ValueExpr};
 use crate::pipeline::stages::fields::field_path::FieldPath;
 use crate::pipeline::stages::fields::labels;
 use crate::pipeline::stages::fields::text_edit::field_of_key;
@@ -33,12 +35,12 @@ pub(super) enum NameUse {
 pub(super) enum Probe {
     /// Does an event have the field?
     Field { path: FieldPath, need: Need, usage: NameUse },
-    /// Can the two sides be compared, once an event has the inputs?
-    Comparison { comparison: Expr, inputs: Vec<Field>, wants_unit: bool },
     /// Does the expression have a result, once an event has the inputs?
     Computation { value: ValueExpr, inputs: Vec<Field> },
+    /// The stage itself counts the values of a field that it removes, because it cannot convert them.
+    Conversion { field: Field },
     /// The stage itself reports whether it has applied.
-    Effect { failure: String, remedy: &'static str },
+    Effect { failure: String, remedy: &'static str, input: OnceLock<Field> },
     /// The stage itself reports a mistake.
     Reported,
     /// Does a record have its own `id`, which the step does not read?
@@ -82,7 +84,7 @@ impl Probe {
 
     /// Whether it asks about the contents of fields, and not about their names.
     pub(super) fn is_about_values(&self) -> bool {
-        matches!(self, Probe::Comparison { .. } | Probe::Computation { .. } | Probe::Effect { .. })
+        matches!(self, Probe::Computation { .. } | Probe::Effect { .. })
     }
 
     /// Whether a prefilter could hide the events that show the mistake.
@@ -91,26 +93,20 @@ impl Probe {
     }
 
     pub(super) fn judge(&self, batch: &Batch, row: usize) -> Observation {
-        let has_all = |inputs: &[Field]| {
-            inputs
-                .iter()
-                .all(|field| !matches!(batch.value(row, *field), Value::Missing | Value::Json(b"null")))
-        };
         let has_applied = match self {
             Probe::Field { path, usage, .. } => has_field(batch, row, path, *usage),
-            Probe::Comparison { comparison, inputs, .. } if has_all(inputs) => {
-                comparison.can_compare(batch, row)
-            }
-            Probe::Computation { value, inputs, .. } => {
+            Probe::Computation { value, inputs } => {
                 let has_result = value.eval(batch, row, &mut EvalScratch::default()).is_some();
-                if !has_result && !has_all(inputs) {
+                let lacks =
+                    |field: &Field| matches!(batch.value(row, *field), Value::Missing | Value::Json(b"null"));
+                if !has_result && inputs.iter().any(lacks) {
                     return Observation::Irrelevant;
                 }
                 has_result
             }
             Probe::OwnId => return judge_id(batch, row),
             Probe::Namesake { path } => return judge_namesake(batch, row, path),
-            Probe::Comparison { .. } | Probe::Effect { .. } | Probe::Reported => {
+            Probe::Conversion { .. } | Probe::Effect { .. } | Probe::Reported => {
                 return Observation::Irrelevant;
             }
         };

@@ -1,15 +1,16 @@
 //! The kinds of step that a stage can declare.
 
 use std::ops::Range;
+use std::sync::OnceLock;
 
 use super::probe::{NameUse, Need, Probe};
-use super::step::Steps;
+use super::step::{Step, Steps};
 use super::{StepPaths, StepWatch};
 use crate::base::config::Settings;
 
-use crate::base::event::{Field, FieldType, Schema};
+use crate::base::event::{Field, Schema};
+use crate::pipeline::expr::field_count::{FieldRole, FieldUse};
 use crate::pipeline::expr::field_refs::FieldNames;
-use crate::pipeline::expr::operations::{Operation, OperationKind};
 use crate::pipeline::expr::{Expr, ValueExpr};
 use crate::pipeline::stages::fields::field_path::FieldPath;
 
@@ -71,7 +72,7 @@ impl<'a> StepList<'a> {
     }
 
     fn push(&mut self, range: Range<usize>, probe: Probe) -> Steps {
-        self.watch.push(self.stage, range.start, probe, None)
+        Steps(vec![self.watch.push(Step::new(self.stage, range.start, probe))])
     }
 
     /// The stage reads a field that the setting at `path` names.
@@ -142,73 +143,58 @@ impl<'a> StepList<'a> {
 
     /// The stage evaluates the condition of the setting at `path`.
     pub fn condition(&mut self, condition: &Expr, path: &[&str]) -> Steps {
-        // Without these, a filter discards every event.
-        let decisive = if self.stage == "filter" { condition.required() } else { Vec::new() };
-        self.operations(condition.operations(), path, &|field| {
-            (field.is_label() || ACCESS_FIELDS.contains(&field.name())) && !decisive.contains(&field)
+        let is_filter = self.stage == "filter";
+        self.uses(condition.field_uses(), path, &|field| {
+            // Without a field that it requires, a filter discards every event.
+            (field.is_label() || ACCESS_FIELDS.contains(&field.name()))
+                && !(is_filter && condition.requires(field))
         })
     }
 
-    /// The stage computes the expression of the setting at `path`.
-    pub fn value(&mut self, value: &ValueExpr, path: &[&str]) -> Steps {
-        let operations = value.operations();
-        let inputs = Vec::from_iter(operations.iter().filter_map(|operation| match operation.kind {
-            OperationKind::Read(field) => Some(field),
-            _ => None,
-        }));
+    /// The stage computes the expression of the setting at `path`. With `needs_result`, it must have one sometimes.
+    pub fn value(&mut self, value: &ValueExpr, path: &[&str], needs_result: bool) -> Steps {
+        let mut steps = Steps::default();
+        if needs_result && !value.is_always_present(self.input) && value.as_field().is_none() {
+            let reads = value.field_uses().into_iter().filter(|used| used.role == FieldRole::Read);
+            let probe =
+                Probe::Computation { value: value.clone(), inputs: reads.map(|used| used.field).collect() };
+            steps = self.push(self.settings.range_at(path), probe);
+        }
 
         // A copy in parentheses, as translated from Filebeat, is of a field that a log may lack.
         let is_optional = value.as_field().is_some() && value.as_str().starts_with('(');
-        let mut steps = self.operations(operations, path, &|_| is_optional);
-        if !value.is_always_present(self.input) && value.as_field().is_none() {
-            steps.add(
-                self.push(self.settings.range_at(path), Probe::Computation { value: value.clone(), inputs }),
-            );
-        }
+        steps.add(self.uses(value.field_uses(), path, &|_| is_optional));
         steps
     }
 
-    fn operations(
-        &mut self,
-        operations: Vec<Operation>,
-        path: &[&str],
-        is_optional: &dyn Fn(Field) -> bool,
-    ) -> Steps {
+    fn uses(&mut self, uses: Vec<FieldUse<'_>>, path: &[&str], is_optional: &dyn Fn(Field) -> bool) -> Steps {
         let mut steps = Steps::default();
-        for Operation { kind, guard, range } in operations {
-            self.watch.tests_level |= matches!(kind, OperationKind::Read(Field::LEVEL));
-            let probe = match kind {
-                OperationKind::Read(field) | OperationKind::Test(field) if self.is_declared(field) => None,
-                OperationKind::Read(field) if !is_optional(field) => Probe::of_read(field, Need::Required),
-                OperationKind::Read(field) | OperationKind::Test(field) => {
-                    Probe::of_read(field, Need::Optional)
-                }
-                OperationKind::Compare { comparison, wants_unit } => self.comparison(comparison, wants_unit),
-            };
-            if let Some(probe) = probe {
-                steps.add(self.watch.push(
-                    self.stage,
-                    self.settings.range_in(path, range).start,
-                    probe,
-                    Some(guard),
-                ));
+        for used in uses {
+            let is_read = used.role == FieldRole::Read;
+            self.watch.tests_level |= is_read && used.field == Field::LEVEL;
+            let need = if is_read && !is_optional(used.field) { Need::Required } else { Need::Optional };
+            let Some(probe) = Probe::of_read(used.field, need) else { continue };
+
+            let mut step =
+                Step::new(self.stage, self.settings.range_in(path, used.range.clone()).start, probe);
+            step.is_in_expression = true;
+            if self.is_declared(used.field) || used.role == FieldRole::Alternative {
+                step.count.note(true);
             }
+            used.count_in(&step.count);
+            steps.0.push(self.watch.push(step));
         }
         steps
     }
 
-    /// `None` if `check` knows the types of all its fields.
-    fn comparison(&self, comparison: Expr, wants_unit: bool) -> Option<Probe> {
-        let inputs = Vec::from_iter(comparison.field_names().into_iter().map(|(name, _)| Field::named(name)));
-        let is_typed = |field: &Field| {
-            field.known().is_some() || self.input.get(*field).is_some_and(|known| known.ty != FieldType::Json)
-        };
-        (!inputs.iter().all(is_typed)).then_some(Probe::Comparison { comparison, inputs, wants_unit })
+    /// The stage converts a field, and [counts](Steps::count_removed) the values that it removes instead.
+    pub fn conversion(&mut self, field: Field, range: Range<usize>) -> Steps {
+        self.push(range, Probe::Conversion { field })
     }
 
     /// The setting at `path` has an effect that the stage [reports](Steps::report) itself.
     pub fn effect(&mut self, path: &[&str], failure: String, remedy: &'static str) -> Steps {
-        self.push(self.settings.range_at(path), Probe::Effect { failure, remedy })
+        self.push(self.settings.range_at(path), Probe::Effect { failure, remedy, input: OnceLock::new() })
     }
 
     /// The stage [reports](Steps::report_fault) a mistake that one event shows.

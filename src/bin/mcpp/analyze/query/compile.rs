@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use super::empty_buckets::EmptyBuckets;
+use super::empty_buckets::EmptyRuns;
 use super::print::QueryFormat;
 use super::rows::{Buckets, ValueSource, WHOLE_RECORD};
 use super::sort::Sort;
@@ -20,7 +20,7 @@ use mcpp::base::event::field::{KNOWN, PATTERN, root_name};
 use mcpp::base::event::time_resolution::DefaultZone;
 use mcpp::base::event::{Field, FieldType, Presence, Schema, nanos};
 use mcpp::pipeline::expr::{Expr, ExprError, ValueExpr};
-use mcpp::pipeline::stages::aggregate::{AccumulatorKind, AggregateFunction};
+use mcpp::pipeline::stages::aggregate::AggregateFunction;
 use mcpp::pipeline::stages::read_only_reason;
 use mcpp::pipeline::stages::set;
 
@@ -257,11 +257,7 @@ impl Compiler<'_> {
 
     fn filter(&mut self, place: Piece<'_>) {
         let Some((written, expr)) = self.parse(place) else { return };
-        let schema = self.schema();
-        self.report(place, written.check(&schema));
-        if self.replaced_by.is_none() {
-            self.report(place, written.check_missing(None, &schema));
-        }
+        self.report(place, written.check(&self.schema()));
         self.stages.push(RowStage::Filter(expr));
     }
 
@@ -547,8 +543,8 @@ impl Compiler<'_> {
         self.segments.push(Segment { stages: std::mem::take(&mut self.stages), collector, outputs });
     }
 
-    /// For people, if the printed rows are all groups of a `stats` by time. Programs get only the groups.
-    fn empty_buckets(&self) -> Option<EmptyBuckets> {
+    /// For people, if the printed rows are all groups of a `stats` by time.
+    fn empty_runs(&self) -> Option<EmptyRuns> {
         let Segment { collector: Collector::Stats(stats), outputs, .. } = self.segments.last()? else {
             return None;
         };
@@ -557,18 +553,11 @@ impl Compiler<'_> {
             return None;
         }
 
-        let (buckets, storage) = stats.keys.iter().zip(outputs).find_map(|(key, storage)| match key {
-            ValueSource::Bucket(_, buckets) => Some((*buckets, storage)),
-            _ => None,
-        })?;
-        let counts = |column: &Column| {
-            stats.functions.iter().zip(&outputs[stats.keys.len()..]).any(|((function, _), storage)| {
-                *storage == column.storage
-                    && matches!(function.accumulator, AccumulatorKind::Count | AccumulatorKind::Different)
-            })
-        };
+        let (_, storage) = stats.keys.iter().zip(outputs).find(|(key, _)| key.buckets().is_some())?;
         let column = self.columns.iter().position(|column| column.storage == *storage)?;
-        Some(EmptyBuckets::new(buckets, column, self.columns.iter().map(counts).collect()))
+        let is_result =
+            self.columns.iter().map(|column| !outputs[..stats.keys.len()].contains(&column.storage));
+        (self.columns.len() > stats.keys.len()).then(|| EmptyRuns::new(column, is_result.collect()))
     }
 
     fn finish(mut self) -> Query {
@@ -579,7 +568,7 @@ impl Compiler<'_> {
             let help = Some("count something, as in: stats count() by level".to_owned());
             self.diags.error(0..0, "bars need a column of numbers", "this query has none", help);
         }
-        let empty_buckets = self.empty_buckets();
+        let empty_runs = self.empty_runs();
         self.end_segment(Collector::Print(self.columns.iter().map(Column::to_source).collect()));
         let columns = self.columns.into_iter().map(|column| column.name).collect();
         Query {
@@ -589,7 +578,7 @@ impl Compiler<'_> {
             format: self.format,
             columns,
             bar_column: bar.unwrap_or(0),
-            empty_buckets,
+            empty_runs,
         }
     }
 }

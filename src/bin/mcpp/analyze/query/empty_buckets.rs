@@ -1,53 +1,139 @@
-//! The rows of the time buckets without records. Without them, an outage would look like a steady service.
+//! The time buckets without records. Without their rows, an outage would look like a steady service.
 
-use super::rows::{Buckets, ResultRow, encode};
+use rustc_hash::FxHashMap;
+
+use super::QueryError;
+use super::rows::{Buckets, ResultRow, TextKeys, ValueSource, decode, encode};
 use mcpp::base::event::{Nanos, Value};
+use mcpp::base::telemetry::TimeExtent;
 use mcpp::base::wording::grouped;
 
-/// A longer run of empty buckets is one row.
+/// Limit on the rows that a `stats` makes for empty buckets.
+pub(super) const MAX_EMPTY_ROWS: u64 = 1_000_000;
+
+/// Limit on the bytes of the series, which are in memory together.
+const MAX_SERIES_BYTES: usize = 16 << 20;
+
+/// A table shows a longer run of empty rows as one.
 const MAX_RUN: usize = 10;
 
-/// Fills the gaps between rows that ascend by their bucket.
-#[derive(Clone, Debug)]
-pub(super) struct EmptyBuckets {
-    buckets: Buckets,
-    /// The index of the buckets' column.
-    column: usize,
-    /// Whether each column counts, and so is 0 without records.
-    counts: Vec<bool>,
-    /// The bucket of the previous row.
-    last: Option<Nanos>,
+/// The combinations of a `stats`' other keys that occur in any bucket. Each gets a row in every bucket.
+#[derive(Debug, Default)]
+pub(super) struct Series {
+    /// By their encoded keys, with missing buckets.
+    all: FxHashMap<Vec<u8>, TextKeys>,
+    bytes: usize,
+    /// The starts of the first and of the last bucket.
+    starts: TimeExtent,
+    /// A group that was spilled may count several times.
+    groups: u64,
 }
 
-impl EmptyBuckets {
-    pub fn new(buckets: Buckets, column: usize, counts: Vec<bool>) -> EmptyBuckets {
-        EmptyBuckets { buckets, column, counts, last: None }
+/// The shortest buckets among the keys, and their place.
+fn shortest(sources: &[ValueSource]) -> Option<(usize, Buckets)> {
+    let buckets = sources.iter().enumerate().filter_map(|(at, source)| Some((at, source.buckets()?)));
+    buckets.min_by_key(|(_, buckets)| buckets.length)
+}
+
+/// Encodes a key with other buckets.
+fn moved(sources: &[ValueSource], key: &[u8], time: Option<Nanos>, out: &mut Vec<u8>) {
+    out.clear();
+    for (source, value) in sources.iter().zip(decode(key)) {
+        let start = |buckets: Buckets| time.map_or(Value::Missing, |time| Value::Time(buckets.start(time)));
+        encode(source.buckets().map_or(value, start), out);
+    }
+}
+
+impl Series {
+    /// Notes a group.
+    pub fn add(&mut self, sources: &[ValueSource], key: &[u8], text_keys: TextKeys, is_new: bool) {
+        let Some((place, _)) = shortest(sources).filter(|_| is_new) else { return };
+        let Some(Value::Time(start)) = decode(key).nth(place) else { return };
+        self.starts.add(start);
+        self.groups += 1;
+        if self.bytes <= MAX_SERIES_BYTES {
+            let mut series = Vec::new();
+            moved(sources, key, None, &mut series);
+            let size = series.len() + 64;
+            *self.all.entry(series).or_insert_with(|| {
+                self.bytes += size;
+                text_keys
+            }) &= text_keys;
+        }
     }
 
-    /// The rows that belong before the next one.
-    pub fn before(&mut self, next: &ResultRow) -> Vec<ResultRow> {
-        let Some(Value::Time(end)) = next.values().nth(self.column) else { return Vec::new() };
-        let Some(last) = self.last.replace(end) else { return Vec::new() };
-
-        let after = |start: &Nanos| Some(start.saturating_add(self.buckets.length_at(*start).max(1)));
-        let starts = std::iter::successors(after(&last), after).take_while(|start| *start < end);
-        let starts = Vec::from_iter(starts.take(MAX_RUN + 1));
-        if starts.len() <= MAX_RUN {
-            return Vec::from_iter(starts.into_iter().map(|start| self.row(Value::Time(start))));
+    /// Passes the key of each series in each bucket, from the first with a record to the last.
+    pub fn for_each_key(
+        self,
+        sources: &[ValueSource],
+        mut take: impl FnMut(&[u8], TextKeys) -> Result<(), QueryError>,
+    ) -> Result<(), QueryError> {
+        let Some(((_, buckets), (first, last))) = shortest(sources).zip(self.starts.0) else { return Ok(()) };
+        let count = last.abs_diff(first) / buckets.length.unsigned_abs() + 1;
+        let empty = count.saturating_mul(self.all.len() as u64).saturating_sub(self.groups);
+        if first != last && (empty > MAX_EMPTY_ROWS || self.bytes > MAX_SERIES_BYTES) {
+            return Err(QueryError::TooManyEmptyBuckets);
         }
 
-        // A clock change makes one bucket longer or shorter.
-        let length = self.buckets.length.unsigned_abs();
-        let count = end.abs_diff(starts[0]).saturating_add(length / 2) / length;
-        vec![self.row(Value::Text(format!("… {} empty", grouped(count)).as_bytes()))]
+        let next = |start: &Nanos| start.checked_add(buckets.length_at(*start).max(1));
+        let mut key = Vec::new();
+        for start in
+            std::iter::successors(Some(first), next).take_while(|start| first != last && *start <= last)
+        {
+            for (series, text_keys) in &self.all {
+                moved(sources, series, Some(start), &mut key);
+                take(&key, *text_keys)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Folds the long runs of empty rows in a table.
+#[derive(Clone, Debug)]
+pub(super) struct EmptyRuns {
+    /// The index of the buckets' column.
+    column: usize,
+    /// Whether each column is a function's.
+    is_result: Vec<bool>,
+    /// The encoded first rows of the current run, and its length.
+    run: Vec<Vec<u8>>,
+    length: u64,
+}
+
+impl EmptyRuns {
+    pub fn new(column: usize, is_result: Vec<bool>) -> EmptyRuns {
+        EmptyRuns { column, is_result, run: Vec::new(), length: 0 }
     }
 
-    fn row(&self, bucket: Value<'_>) -> ResultRow {
-        let mut values = Vec::new();
-        for (at, counts) in self.counts.iter().enumerate() {
-            let other = if *counts { Value::Int(0) } else { Value::Missing };
-            encode(if at == self.column { bucket } else { other }, &mut values);
+    /// Takes the next row, and returns those to show.
+    pub fn push(&mut self, row: ResultRow) -> Vec<ResultRow> {
+        let is_nothing = |value| matches!(value, Value::Missing | Value::Int(0) | Value::Float(0.0));
+        if !row.values().zip(&self.is_result).all(|(value, is_result)| !is_result || is_nothing(value)) {
+            let mut rows = self.end_run();
+            rows.push(row);
+            return rows;
         }
-        ResultRow::new(&[], &values)
+        self.length += 1;
+        if self.run.len() < MAX_RUN {
+            let (bytes, key_len) = row.as_parts();
+            self.run.push(bytes[key_len..].to_vec());
+        }
+        Vec::new()
+    }
+
+    /// Returns the rows to show for the current run.
+    pub fn end_run(&mut self) -> Vec<ResultRow> {
+        let (run, length) = (std::mem::take(&mut self.run), std::mem::take(&mut self.length));
+        if length <= MAX_RUN as u64 {
+            return Vec::from_iter(run.iter().map(|values| ResultRow::new(&[], values)));
+        }
+
+        let (label, mut values) = (format!("… {} empty", grouped(length)), Vec::new());
+        for (at, (value, is_result)) in decode(&run[0]).zip(&self.is_result).enumerate() {
+            let other = if *is_result { value } else { Value::Missing };
+            encode(if at == self.column { Value::Text(label.as_bytes()) } else { other }, &mut values);
+        }
+        vec![ResultRow::new(&[], &values)]
     }
 }

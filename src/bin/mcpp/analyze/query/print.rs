@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use chrono::SecondsFormat;
 use unicode_width::UnicodeWidthStr;
 
-use super::empty_buckets::EmptyBuckets;
+use super::empty_buckets::EmptyRuns;
 use super::rows::{ResultRow, WHOLE_RECORD};
 use super::{Query, QueryError};
 use mcpp::base::event::time_resolution::DefaultZone;
@@ -57,7 +57,7 @@ pub(super) struct RowPrinter {
     format: QueryFormat,
     columns: Vec<String>,
     bar_column: usize,
-    empty_buckets: Option<EmptyBuckets>,
+    empty_runs: Option<EmptyRuns>,
     zone: Option<DefaultZone>,
     /// Whether a header was written.
     has_started: bool,
@@ -77,7 +77,7 @@ impl RowPrinter {
             format,
             columns,
             bar_column,
-            empty_buckets: query.empty_buckets.clone(),
+            empty_runs: query.empty_runs.clone(),
             zone: query.zone,
             has_started: false,
             page: Vec::new(),
@@ -87,9 +87,8 @@ impl RowPrinter {
 
     /// Prints and removes rows.
     pub fn print(&mut self, rows: &mut Vec<ResultRow>) -> Result<(), QueryError> {
-        if let Some(empty) = &mut self.empty_buckets {
-            *rows =
-                Vec::from_iter(rows.drain(..).flat_map(|row| empty.before(&row).into_iter().chain([row])));
+        if let Some(runs) = &mut self.empty_runs {
+            *rows = Vec::from_iter(rows.drain(..).flat_map(|row| runs.push(row)));
         }
 
         let mut text = Vec::new();
@@ -118,14 +117,17 @@ impl RowPrinter {
     }
 
     /// Prints the rest, or the header of an empty result.
-    pub fn finish(&mut self) -> io::Result<()> {
+    pub fn finish(&mut self) -> Result<(), QueryError> {
+        if let Some(mut runs) = self.empty_runs.take() {
+            self.print(&mut runs.end_run())?;
+        }
         let mut text = Vec::new();
         match self.format {
             QueryFormat::Json | QueryFormat::Cells => {}
             QueryFormat::Csv => self.write_csv_header(&mut text),
             QueryFormat::Text | QueryFormat::Bars => self.write_page(&mut text),
         }
-        self.send(&text)
+        Ok(self.send(&text)?)
     }
 
     fn send(&mut self, text: &[u8]) -> io::Result<()> {

@@ -13,6 +13,9 @@ use mcpp::pipeline::expr::{EvalScratch, Expr, ValueExpr, plain};
 /// The name of the column with the whole record as JSON. No name in a query is empty.
 pub(super) const WHOLE_RECORD: &str = "";
 
+/// A bit for each of a group's first keys that is a number or a boolean, but was text in every row.
+pub(super) type TextKeys = u64;
+
 /// Where the values of a column come from.
 #[derive(Clone, Debug)]
 pub(super) enum ValueSource {
@@ -33,7 +36,7 @@ pub(super) struct Buckets {
 
 impl Buckets {
     /// The start of the bucket that contains a time. An hour that a clock change repeats has two short buckets.
-    fn start(self, time: Nanos) -> Nanos {
+    pub fn start(self, time: Nanos) -> Nanos {
         let local = self.zone.map_or(time, |zone| zone.to_local(time));
         let passed = local.rem_euclid(self.length);
         self.on_clock(local.saturating_sub(passed)).unwrap_or(time.saturating_sub(passed))
@@ -70,6 +73,10 @@ impl From<ValueExpr> for ValueSource {
 }
 
 impl ValueSource {
+    pub fn buckets(&self) -> Option<Buckets> {
+        if let ValueSource::Bucket(_, buckets) = self { Some(*buckets) } else { None }
+    }
+
     pub fn add_demand(&self, demand: &mut FieldDemand) {
         match self {
             ValueSource::Field(field) => demand.read(field.name()),

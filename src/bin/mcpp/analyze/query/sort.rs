@@ -105,7 +105,7 @@ impl Sort {
     ) {
         let mut readers: Vec<_> =
             self.keys.iter().map(|(key, descends)| (key.reader(batch), *descends)).collect();
-        let (mut keys, mut candidates) = (Vec::new(), Vec::new());
+        let (mut keys, mut candidates, mut element) = (Vec::new(), Vec::new(), 0u32);
         for at in rows {
             let (start, row) = (keys.len(), &batch.rows[at]);
             for (reader, descends) in &mut readers {
@@ -120,6 +120,10 @@ impl Sort {
             write_key(time, false, &mut keys);
             if self.keeps_input_order {
                 keys.extend(row.position.to_be_bytes());
+                // The rows of one `unnest` share their position.
+                let previous = at.checked_sub(1).map(|before| batch.rows[before].position);
+                element = if previous == Some(row.position) { element + 1 } else { 0 };
+                keys.extend(element.to_be_bytes());
             }
             candidates.push((at, start..keys.len()));
         }

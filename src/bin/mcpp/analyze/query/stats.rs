@@ -8,16 +8,16 @@
 //!
 //! A number and its usual spelling as text are one key. The result has the text only if every row has.
 
-use std::collections::BTreeSet;
 use std::io;
 
 use rustc_hash::FxHashMap;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::rows::{ValueSource, decode, encode};
+use super::empty_buckets::Series;
+use super::rows::{TextKeys, ValueSource, decode, encode};
 use super::sort::write_key;
 use super::spill::{CAN_SPILL, SpilledRows, is_full};
-use super::{MAX_GROUP_BYTES, QueryError, RowSink};
+use super::{InexactResults, MAX_GROUP_BYTES, QueryError, RowSink};
 use mcpp::base::event::{Batch, NO_TIME, Nanos, Value};
 use mcpp::base::sorting::SharedSort as _;
 use mcpp::base::telemetry::TimeExtent;
@@ -44,9 +44,6 @@ pub(super) struct Stats {
 
 /// Further groups are spilled, because a larger table is slower than the sort.
 const MAX_HELD_GROUPS: usize = 1 << 15;
-
-/// A bit for each of a group's first keys that is a number or a boolean, but was text in every row.
-type TextKeys = u64;
 
 /// Groups in the order of their arrival. No group has an allocation of its own.
 #[derive(Debug, Default)]
@@ -125,6 +122,8 @@ pub(super) struct Groups {
     spilled: Option<SpilledRows>,
     /// The times of the first row and of the last.
     times: TimeExtent,
+    /// Only merging updates it.
+    series: Series,
     /// Values that a function left out because it needs numbers.
     pub not_numbers: u64,
 }
@@ -167,7 +166,9 @@ impl Stats {
                     (accumulator, value) => {
                         // Equal times are decided by value, so that the order of the records has no effect.
                         let row = &batch.rows[at];
-                        let order = (row.timestamp, if row.timestamp == NO_TIME { row.position } else { 0 });
+                        let is_placed =
+                            row.timestamp == NO_TIME || matches!(accumulator, Accumulator::List(_));
+                        let order = (row.timestamp, if is_placed { row.position } else { 0 });
                         let value = to_input(value, accumulator);
                         into.not_numbers +=
                             u64::from(!value.is_some_and(|value| accumulator.add_exact(order, &value)));
@@ -180,9 +181,11 @@ impl Stats {
         }
     }
 
-    /// Whether the order of its input has no effect. Without times, `first` and `last` follow it.
+    /// Whether the order of its input has no effect. Without times, `first`, `last` and `list` follow it.
     pub fn ignores_order(&self) -> bool {
-        !self.inputs.iter().any(|(kind, _)| matches!(kind, AccumulatorKind::First | AccumulatorKind::Last))
+        !self.inputs.iter().any(|(kind, _)| {
+            matches!(kind, AccumulatorKind::First | AccumulatorKind::Last | AccumulatorKind::List)
+        })
     }
 
     /// Emits the rows in ascending order of their time buckets, then of their other keys, unless [`Stats::is_unordered`].
@@ -190,26 +193,29 @@ impl Stats {
     /// A rate is per second of its bucket. Without buckets it covers `period`, whose open ends are the first and the
     /// last row.
     ///
-    /// Returns the functions whose result is an estimate in any row.
+    /// Notes the functions whose result is not exact in any row.
     pub fn finish(
         &self,
-        total: Groups,
+        mut total: Groups,
         period: Period,
         emit: RowSink<'_>,
-    ) -> Result<BTreeSet<String>, QueryError> {
+    ) -> Result<InexactResults, QueryError> {
+        total.add_empty_buckets(self)?;
         let (first, last) = total.times.0.unzip();
         let range = period.since.or(first).zip(period.until.or(last));
         let whole: Nanos = range.map_or(0, |(since, until)| until.saturating_sub(since));
         let mut row = Vec::new();
-        let mut estimates = BTreeSet::new();
+        let mut inexact = InexactResults::default();
         self.for_each_group(total, |key, text_keys, group| {
             self.write_row(key, text_keys, group, whole, &mut row);
             for (function, _) in self.functions.iter().filter(|(_, at)| group[*at].is_estimate()) {
-                estimates.insert(function.name.clone());
+                let is_list = function.accumulator == AccumulatorKind::List;
+                if is_list { &mut inexact.cut_lists } else { &mut inexact.estimates }
+                    .insert(function.name.clone());
             }
             emit(&row)
         })?;
-        Ok(estimates)
+        Ok(inexact)
     }
 
     fn for_each_group(
@@ -413,8 +419,10 @@ fn spelt_number(text: &[u8]) -> Option<Value<'_>> {
 
 /// Converts a value for an accumulator: whole text for those that return it, and numbers for the others.
 fn to_input(value: Value<'_>, accumulator: &Accumulator) -> Option<OwnedValue> {
-    let keeps_text =
-        matches!(accumulator, Accumulator::First(_) | Accumulator::Last(_) | Accumulator::Often(_));
+    let keeps_text = matches!(
+        accumulator,
+        Accumulator::First(_) | Accumulator::Last(_) | Accumulator::Often(_) | Accumulator::List(_)
+    );
     match value {
         Value::Text(text) if keeps_text => Some(OwnedValue::Text(String::from_utf8_lossy(text).into_owned())),
         Value::Json(text) if keeps_text => Some(OwnedValue::Json(String::from_utf8_lossy(text).into_owned())),
@@ -423,6 +431,19 @@ fn to_input(value: Value<'_>, accumulator: &Accumulator) -> Option<OwnedValue> {
 }
 
 impl Groups {
+    /// Merges a group without rows into each bucket of each series.
+    fn add_empty_buckets(&mut self, stats: &Stats) -> Result<(), QueryError> {
+        let mut empty = Groups::default();
+        std::mem::take(&mut self.series).for_each_key(&stats.keys, |key, text_keys| {
+            if let (Err(_), Err(hash)) = (self.table.find(key), empty.table.find(key)) {
+                let number = empty.table.add(hash, key, stats);
+                empty.table.text_keys[number] = text_keys;
+            }
+            if empty.table.key_ends.len() < MAX_HELD_GROUPS { Ok(()) } else { self.merge(stats, &mut empty) }
+        })?;
+        self.merge(stats, &mut empty)
+    }
+
     /// Moves the groups of `from` into these.
     pub fn merge(&mut self, stats: &Stats, from: &mut Groups) -> Result<(), QueryError> {
         /// The map's entry and spare capacity, and the group's sort key.
@@ -432,7 +453,9 @@ impl Groups {
 
         let mut row = Vec::new();
         from.table.drain(stats, |key, text_keys, theirs| {
-            let number = match self.table.find(key) {
+            let found = self.table.find(key);
+            self.series.add(&stats.keys, key, text_keys, found.is_err());
+            let number = match found {
                 Ok(number) => number,
                 Err(_) if self.table.key_ends.len() >= MAX_HELD_GROUPS && *CAN_SPILL => {
                     return stats.spill(

@@ -9,6 +9,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::selector::{SessionSelector, inferred_id};
 use crate::analyze::log_name::log_name;
+use crate::analyze::user_search::USER_FIELDS;
 use mcpp::base::event::pod::scoped_name;
 use mcpp::base::event::tool_calls::{
     ARGUMENTS_HASH, DELAY, ERROR_MARK, INFERRED_SESSION, RESULT_HASH, SESSION_FIELDS, STATELESS_REVISION,
@@ -24,7 +25,7 @@ use mcpp::mcp::calls::event_values::{event_time, label_text};
 use mcpp::mcp::calls::tool_events::ToolEvent;
 
 const CLIENT_FIELDS: [&str; 2] = ["mcpp.client", "mcp.client.name"];
-const USER_FIELDS: [&str; 6] = ["user.id", "user.name", "enduser.id", "user_id", "userId", "user"];
+
 const ARGUMENTS: &str = "gen_ai.tool.call.arguments";
 const RESULT: &str = "gen_ai.tool.call.result";
 

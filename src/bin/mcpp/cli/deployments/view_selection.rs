@@ -19,6 +19,12 @@ pub(in crate::cli) struct ViewSelection {
     pub(in crate::cli) notice: Option<String>,
 }
 
+/// Adds the names of `--exclude-container`, which all engines share.
+pub(in crate::cli) fn with_exclusions(mut selection: Selection, engines: &[ListedEngine]) -> Selection {
+    selection.exclude.extend(engines.first().into_iter().flat_map(|engine| engine.choice.excluded.clone()));
+    selection
+}
+
 impl ViewSelection {
     /// Takes the user's selection, or the [`InferredSelection`] in place of a bare `--all`.
     pub(in crate::cli) async fn new(engines: &[ListedEngine], selection: Selection) -> ViewSelection {
@@ -29,12 +35,12 @@ impl ViewSelection {
         let all = all_containers(engines);
         match InferredSelection::find(&all, |one| engine_of(engines, one)).await {
             Some(inferred) => ViewSelection {
-                selection: inferred.to_selection(),
+                selection: with_exclusions(inferred.to_selection(), engines),
                 probed: Some(inferred.to_probed()),
                 notice: Some(describe(&inferred)),
             },
             None => ViewSelection {
-                selection,
+                selection: with_exclusions(selection, engines),
                 probed: None,
                 notice: hints::omitted_project(&all).or_else(|| describe_omitted(&all)),
             },
@@ -44,7 +50,7 @@ impl ViewSelection {
     /// Takes the user's selection as it is.
     pub(in crate::cli) fn exact(engines: &[ListedEngine], selection: Selection) -> ViewSelection {
         hints::explain_selection(&selection, &all_containers(engines));
-        ViewSelection { selection, probed: None, notice: None }
+        ViewSelection { selection: with_exclusions(selection, engines), probed: None, notice: None }
     }
 
     pub(in crate::cli) fn print_notice(&self) {

@@ -47,6 +47,7 @@ pub(super) fn resolve(
         if !flags.quiet {
             view.print_notice();
             explain_silence(&chosen, follows);
+            purpose.excluded_text.iter().for_each(|text| explain_exclusion(text, &chosen));
         }
         if chosen.is_empty() {
             let waiting = follows.then(|| format!("; {}", waiting_message(flags.selection.all, &targets)));
@@ -117,6 +118,20 @@ fn explain_missing_logs(chosen: &[&Deployment], container: Option<&str>) -> Opti
         }
         _ => "there is no log to read: no selected container has started".to_owned(),
     })
+}
+
+/// Names the other flag if `--exclude` has been given the name of a selected container.
+fn explain_exclusion(text: &str, chosen: &[&Deployment]) {
+    let named = Selection { targets: vec![text.to_owned()], ..Selection::default() };
+    let all = Vec::from_iter(chosen.iter().map(|one| (*one).clone()));
+    let Ok(named) = named.resolve(&all) else { return };
+    // A short text may be the start of an id by chance.
+    if let Some(one) = all.iter().find(|one| named.matches(one) && !one.id.starts_with(text)) {
+        print_notice(&format!(
+            "--exclude hides lines by their text; to leave out a container, use --exclude-container {}",
+            one.name
+        ));
+    }
 }
 
 /// Says why the selected deployments may show nothing.

@@ -21,18 +21,13 @@ const MAX_EVENTS: usize = 1_000_000;
 
 /// Declares the needed records to a request that has all its stages.
 pub(super) fn declare_needs(args: &LogsArgs, env: LogsEnvironment, request: LogRequest) -> LogRequest {
-    // `--fail-on` checks every record, and a container event's context may be anywhere in the log.
+    // `--fail-on` checks every record. In a log of several servers, a match's context may be anywhere.
     let filter = args
         .build_filter()
-        .filter(|_| args.fail_on.is_none() && !args.shows_event_context())
+        .filter(|_| args.fail_on.is_none() && args.context_counts() == (0, 0))
         .unwrap_or_default();
-    let (before, after) = args.context_counts();
 
-    request
-        .needs_tail(tail_search(args, env))
-        .needs_terms(filter.search_terms())
-        .needs_context(before, after)
-        .depends_on(dependence(args))
+    request.needs_tail(tail_search(args, env)).needs_terms(filter.search_terms()).depends_on(dependence(args))
 }
 
 /// How much of the log decides the output and the exit code.

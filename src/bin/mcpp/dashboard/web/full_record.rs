@@ -137,6 +137,8 @@ impl TreeBuilder {
 fn to_condition(path: &str, kind: ValueKind, value: &str) -> Option<String> {
     match kind {
         _ if value.len() > MAX_CONDITION_BYTES || value.contains(char::REPLACEMENT_CHARACTER) => None,
+        // A missing field equals the empty text.
+        ValueKind::Text if value.is_empty() => Some(format!("(exists({path}) and {path} == \"\")")),
         ValueKind::Text => Some(format!("{path} == {}", quoted(value))),
         ValueKind::Number | ValueKind::Keyword if value != "null" => Some(format!("{path} == {value}")),
         _ => None,

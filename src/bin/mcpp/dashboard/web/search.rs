@@ -2,7 +2,8 @@
 //!
 //! * No text is an error, because any may be pasted from a line. A condition or a step with a mistake is read as terms,
 //!   and the mistake becomes a hint.
-//! * Whatever else a text without steps means, it also finds the lines that contain it.
+//! * The text compiles to one expression. A term matches the same records wherever it stands, so `OR` is the union, `AND` the
+//!   intersection, and `NOT` the rest.
 
 mod clause;
 pub(super) mod compose_fields;
@@ -21,7 +22,6 @@ use super::problem::Problem;
 use super::protocol::{SearchKind, SearchReading};
 use crate::analyze::query::{Query, QueryFormat};
 use clause::{Clause, Condition};
-use line_text::LineText;
 use mcpp::base::config::diagnostic::{Finding, Severity};
 use mcpp::base::event::Event;
 use mcpp::base::event::time_resolution::DefaultZone;
@@ -29,7 +29,6 @@ use mcpp::base::sorting::SharedSort as _;
 pub(super) use mcpp::pipeline::expr::quoted;
 use mcpp::pipeline::expr::{EvalScratch, Expr};
 use mcpp::pipeline::skipping::SearchTerms;
-use pasted::Pasted;
 
 /// The rest of a longer text is not searched for.
 const MAX_BYTES: usize = 2000;
@@ -61,7 +60,10 @@ pub(super) struct Search {
     text: String,
     /// `None` selects all lines.
     clause: Option<Clause>,
-    pasted: Option<Pasted>,
+    /// What `clause` compiles to.
+    selector: Option<Expr>,
+    /// Set if the text is a condition as it is written.
+    condition: Option<Expr>,
     /// The offset of the first step.
     steps: Option<usize>,
     /// Why the text after a `|` is no step.
@@ -93,27 +95,29 @@ impl Search {
         // As a condition, `-status=200` would compare a negative number.
         let is_negated = terms::after_negation(first.trim_start()).is_some();
         let condition = (OPERATOR.is_match(&unquoted) && !is_negated).then(|| compile_condition(first));
+        let (terms, hints) = terms::parse(first, zone);
         let clause = match condition {
+            // A single comparison must mean the same as within other terms.
             Some(Ok((condition, warnings))) => {
                 search.warnings.extend(warnings);
-                Clause::Condition(Box::new(Condition::new(condition)))
+                search.condition = Some(condition.clone());
+                if matches!(terms, Clause::Field(_)) {
+                    terms
+                } else {
+                    Clause::Condition(Box::new(Condition::new(condition)))
+                }
             }
+            _ if let Some(line) = pasted::parse(first.trim()) => line,
             _ => {
-                let (clause, hints) = terms::parse(first);
-                let mistake = condition.and_then(Result::err).filter(|_| clause.has_text(&is_of_expression));
-                let of_step = search
-                    .step_mistake
-                    .clone()
-                    .filter(|_| clause.has_text(&|word| word.contains(['|', '('])));
+                let mistake = condition.and_then(Result::err).filter(|_| terms.has_text(&is_of_expression));
+                let of_step =
+                    search.step_mistake.clone().filter(|_| terms.has_text(&|word| word.contains(['|', '('])));
                 let hints = of_step.or(mistake).into_iter().chain(hints);
                 search.warnings.extend(hints.map(|hint| Problem { is_hint: Some(true), ..hint }));
-                clause
+                terms
             }
         };
-
-        let is_typed =
-            search.steps.is_some() && (matches!(clause, Clause::Condition(_)) || !clause.is_words());
-        search.pasted = (!is_typed).then(|| Pasted::new(first.trim(), &clause, zone));
+        search.selector = Some(clause.to_expr());
         search.clause = Some(clause);
         search
     }
@@ -141,9 +145,7 @@ impl Search {
 
     /// Whether it selects an event, whose secrets are masked.
     pub(super) fn matches(&self, event: Event<'_>, scratch: &mut EvalScratch) -> bool {
-        let Some(clause) = &self.clause else { return true };
-        let line = LineText::new(event);
-        clause.matches(&line, scratch) || self.pasted.as_ref().is_some_and(|pasted| pasted.matches(&line))
+        self.selector.as_ref().is_none_or(|selector| selector.eval(event.batch, event.index, scratch))
     }
 
     /// The places in a text that the search asks for, in order and without overlaps.
@@ -152,11 +154,7 @@ impl Search {
             let places = finder.find_iter(text).take(MAX_MARKS).map(|found| found.range());
             Vec::from_iter(places.filter(|place| !place.is_empty()))
         };
-        let mut places = self.pasted.as_ref().map(|pasted| find(pasted.finder())).unwrap_or_default();
-        if places.is_empty() {
-            places.extend(self.clause.iter().flat_map(Clause::finders).flat_map(find));
-        }
-
+        let mut places = Vec::from_iter(self.clause.iter().flat_map(Clause::finders).flat_map(find));
         places.shared_sort_by_key(|place| place.start);
         places.dedup_by(|next, kept| {
             let overlaps = next.start <= kept.end;
@@ -171,7 +169,7 @@ impl Search {
 
     /// The condition, if the text is one.
     pub(super) fn condition(&self) -> Option<&Expr> {
-        if let Some(Clause::Condition(condition)) = &self.clause { Some(&condition.written) } else { None }
+        self.condition.as_ref()
     }
 
     /// Whether it names a Compose project or service.
@@ -181,7 +179,7 @@ impl Search {
 
     /// The fields of its terms, such as `user` in `user:bob`, that a log may lack.
     pub(super) fn term_fields(&self) -> Vec<String> {
-        self.clause.iter().flat_map(Clause::own_fields).collect()
+        self.clause.iter().filter(|_| self.condition.is_none()).flat_map(Clause::own_fields).collect()
     }
 
     /// The query of its steps. Without any, the query lists the records.
@@ -191,16 +189,12 @@ impl Search {
             (None, Some(mistake)) => Err(mistake.clone()),
             (None, None) => compile("", "where true", 0..0, format, zone),
         };
-        Ok(compiled?.0)
+        Ok(compiled?.0.in_time_order())
     }
 
     /// The terms of the exported lines that it selects.
     pub(super) fn index_terms(&self) -> SearchTerms {
-        let of_clause = self.clause.as_ref().map(Clause::index_terms).unwrap_or_default();
-        match &self.pasted {
-            Some(pasted) => of_clause.or(pasted.index_terms()),
-            None => of_clause,
-        }
+        self.clause.as_ref().map(Clause::index_terms).unwrap_or_default()
     }
 
     /// Fails if it has steps, which a list of lines would ignore.
@@ -221,8 +215,7 @@ impl Search {
                 (None, None) => SearchKind::Words,
             },
             expression: self.clause.as_ref().map(ToString::to_string),
-            includes_text: self.pasted.is_some()
-                && self.clause.as_ref().is_some_and(|clause| !clause.is_words()),
+            includes_text: self.clause.as_ref().is_some_and(Clause::includes_text),
             warnings: self.warnings.clone(),
         }
     }

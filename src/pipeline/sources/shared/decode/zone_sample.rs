@@ -5,7 +5,7 @@
 //!   through the current local time.
 //! * On a machine in UTC, nothing is sampled.
 
-use crate::base::event::log_zone::LogZone;
+use crate::base::event::log_zone::{LogZone, assumes_local_times};
 use crate::base::event::time_resolution::{DefaultZone, LOCAL_ZONE, ZoneState, resolve};
 use crate::base::event::{MINUTE, NO_TIME, Nanos, SECOND};
 use crate::base::lexer::timestamp::{self, LineTime};
@@ -42,14 +42,20 @@ pub(crate) fn sample_zone(text: &[u8], lines: usize, written: Nanos, local: Defa
         if matches!(time, LineTime::Known(_)) {
             continue;
         }
-        let fits = |zone: DefaultZone| {
-            let (found, _) = resolve(time, NO_TIME, written, Some(zone), &mut ZoneState::default());
-            found.is_some_and(|found| found.abs_diff(written) <= MAX_DISTANCE.unsigned_abs())
-        };
+        let read_in =
+            |zone: DefaultZone| resolve(time, NO_TIME, written, Some(zone), &mut ZoneState::default()).0;
+        let fits =
+            |zone| read_in(zone).is_some_and(|found| found.abs_diff(written) <= MAX_DISTANCE.unsigned_abs());
+        let is_ahead = |zone| read_in(zone).is_some_and(|found| found > written.saturating_add(MAX_DISTANCE));
         match (fits(local), fits(DefaultZone::Fixed(0))) {
             (true, true) => return LogZone::Either,
             (true, false) => return LogZone::Local,
             (false, true) => return LogZone::Utc,
+            (false, false)
+                if assumes_local_times() && is_ahead(local) && !is_ahead(DefaultZone::Fixed(0)) =>
+            {
+                return LogZone::Utc;
+            }
             (false, false) => finding = LogZone::Neither,
         }
     }

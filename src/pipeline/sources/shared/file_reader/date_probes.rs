@@ -5,8 +5,9 @@ use std::path::Path;
 use super::known_paths::KnownPaths;
 use super::open_file::SNIFF_BYTES;
 use super::text_file::TextFile;
-use crate::base::event::log_zone::LogZone;
+use crate::base::event::log_zone::{LogZone, assumes_local_times};
 use crate::base::event::time_resolution::DefaultZone;
+use crate::base::event::unix_now;
 use crate::base::lexer::date_order::DateOrders;
 use crate::pipeline::sources::shared::decode::{rival_zone, sample_dates, sample_zone};
 
@@ -63,5 +64,9 @@ fn zone_at_end(file: &mut TextFile, local: DefaultZone) -> LogZone {
             return LogZone::Unknown;
         }
     }
-    sample_zone(&text, usize::MAX, file.modified(), local)
+    match sample_zone(&text, usize::MAX, file.modified(), local) {
+        // A copy has another date, so the file's own may only confirm the assumption.
+        LogZone::Utc if assumes_local_times() => sample_zone(&text, usize::MAX, unix_now(), local),
+        zone => zone,
+    }
 }

@@ -135,7 +135,7 @@ impl ReadPlanner<'_> {
         self.format.safe_margin(self.limit)
     }
 
-    /// The exported lines that are needed, with the neighbours that have their context and their inherited times.
+    /// The exported lines that are needed, with the neighbours that have their inherited times.
     fn needed_blocks(&self, files: &[PlacedFile<'_>]) -> Vec<Range<u64>> {
         let need = &self.limit.need;
         let blocks = Vec::from_iter(files.iter().flat_map(PlacedFile::blocks));
@@ -160,17 +160,8 @@ impl ReadPlanner<'_> {
             hits.extend(last.map(|(place, block)| (place.clone(), block.summary.has_untimed)));
         }
 
-        // The blocks that certainly have context, and those that have a time.
-        let of = |test: &dyn Fn(&IndexedBlock) -> bool| {
-            Vec::from_iter(blocks.iter().filter(|(_, block)| test(block)))
-        };
-        let with_context = of(&|block| !block.summary.has_untimed && need.includes(block.summary.times));
-        let timed = of(&|block| block.summary.times.0.is_some());
-        let extend = |(place, has_untimed): (Range<u64>, bool)| {
-            let place = extended(place, &with_context, need.before, need.after);
-            let times = usize::from(has_untimed || need.has_context());
-            extended(place, &timed, times, times)
-        };
+        let timed = Vec::from_iter(blocks.iter().filter(|(_, block)| block.summary.times.0.is_some()));
+        let extend = |(place, has_untimed)| if has_untimed { extended(place, &timed) } else { place };
         hits.into_iter().map(extend).collect()
     }
 
@@ -217,32 +208,13 @@ impl ReadPlanner<'_> {
     }
 }
 
-/// Extends a range over those of the `blocks` that have this many messages before and after it, or else to the log's ends.
-fn extended(
-    range: Range<u64>,
-    blocks: &[&(Range<u64>, &IndexedBlock)],
-    before: usize,
-    after: usize,
-) -> Range<u64> {
-    let has_enough = |mut wanted: usize| {
-        move |(_, block): &&&(Range<u64>, &IndexedBlock)| {
-            wanted = wanted.saturating_sub(block.summary.messages as usize);
-            wanted == 0
-        }
-    };
+/// Extends a range over the nearest of the `blocks` with a message on each side, or else to the log's ends.
+fn extended(range: Range<u64>, blocks: &[&(Range<u64>, &IndexedBlock)]) -> Range<u64> {
+    let has_message = |(_, block): &&&(Range<u64>, &IndexedBlock)| block.summary.messages > 0;
     let earlier = &blocks[..blocks.partition_point(|(place, _)| place.end <= range.start)];
     let later = &blocks[blocks.partition_point(|(place, _)| place.start < range.end)..];
-    let start = if before == 0 {
-        range.start
-    } else {
-        earlier.iter().rfind(has_enough(before)).map_or(0, |(place, _)| place.start)
-    };
-    let end = if after == 0 {
-        range.end
-    } else {
-        later.iter().find(has_enough(after)).map_or(u64::MAX, |(place, _)| place.end)
-    };
-    start..end
+    let start = earlier.iter().rfind(has_message).map_or(0, |(place, _)| place.start);
+    start..later.iter().find(has_message).map_or(u64::MAX, |(place, _)| place.end)
 }
 
 /// Sorts ranges, and joins those that are at most `distance` apart.

@@ -37,7 +37,7 @@ fn key_of(text: &str) -> String {
 /// The criteria as JSON, in sorted order.
 fn criteria_text(engine: &EngineChoice, selection: &Selection, logs: Option<bool>) -> String {
     // The patterns are exhaustive, so that the author of a new field decides whether it selects containers.
-    let EngineChoice { host, product, cluster } = engine;
+    let EngineChoice { host, product, cluster, excluded } = engine;
     let ClusterChoice {
         kubeconfig,
         context,
@@ -56,7 +56,7 @@ fn criteria_text(engine: &EngineChoice, selection: &Selection, logs: Option<bool
         ("container", texts(container)),
         ("context", texts(context)),
         ("exact", texts(is_exact.then_some(true))),
-        ("exclude", texts(exclude)),
+        ("exclude", texts(exclude.iter().chain(excluded))),
         ("exclude_containers", texts(&exclusions.containers)),
         ("exclude_namespaces", texts(&exclusions.namespaces)),
         ("host", texts(host)),
@@ -128,7 +128,15 @@ mod tests {
             allow_unmatched_globs: true,
             is_exact: true,
         };
-        (EngineChoice { host: Some("h".into()), product: Some(EngineProduct::Podman), cluster }, selection)
+        (
+            EngineChoice {
+                host: Some("h".into()),
+                product: Some(EngineProduct::Podman),
+                cluster,
+                excluded: Vec::new(),
+            },
+            selection,
+        )
     }
 
     #[test]

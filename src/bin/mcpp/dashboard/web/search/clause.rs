@@ -1,40 +1,20 @@
-//! The meaning of a search: texts, patterns and conditions, joined by AND, OR and NOT.
+//! The syntax tree of a search: texts, patterns and conditions, joined by AND, OR and NOT. It compiles to an expression.
 
 use std::fmt;
 
 use regex::{Regex, RegexBuilder};
 
-use super::line_text::LineText;
+use super::line_text::record_text;
 use super::{compose_fields, index_terms};
 use mcpp::base::event::Field;
-use mcpp::pipeline::expr::{EvalScratch, Expr};
+use mcpp::pipeline::expr::Expr;
 use mcpp::pipeline::skipping::{Requirement, SearchTerms};
-
-/// Numbers of up to this length occur in the times of many lines.
-const SHORT_NUMBER: usize = 5;
-
-/// The length of a container's short id. No key of an export is as long.
-const SHORT_ID: usize = 12;
-
-/// Decides where besides a line's text an exact text is searched.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Shape {
-    /// Nowhere.
-    ShortNumber,
-    /// In the server's own line. An exported one has words of mcpp, and ids.
-    Word,
-    /// In any raw line.
-    Token,
-    /// Also across the columns of a row.
-    Phrase,
-}
 
 /// A text in any case, whose blanks match any white space. The `<*>` of an error's pattern matches any text.
 #[derive(Clone)]
 pub(super) struct Phrase {
     pub(super) text: String,
     pub(super) finder: Regex,
-    shape: Shape,
 }
 
 impl Phrase {
@@ -49,15 +29,7 @@ impl Phrase {
 
         let pattern = pattern.replace(r"<\*>", ".*?");
         let finder = RegexBuilder::new(&pattern).case_insensitive(true).build();
-        let shape = match text {
-            _ if text.len() <= SHORT_NUMBER && text.bytes().all(|byte| byte.is_ascii_digit()) => {
-                Shape::ShortNumber
-            }
-            _ if text.chars().all(char::is_alphanumeric) && text.len() < SHORT_ID => Shape::Word,
-            _ if text.contains(char::is_whitespace) => Shape::Phrase,
-            _ => Shape::Token,
-        };
-        Phrase { shape, text: text.to_owned(), finder: finder.expect("a short literal is a valid pattern") }
+        Phrase { text: text.to_owned(), finder: finder.expect("a short literal is a valid pattern") }
     }
 
     /// The same text, but not as a part of a longer word.
@@ -66,20 +38,8 @@ impl Phrase {
         Phrase { finder: super::pattern(&pattern), ..self }
     }
 
-    /// Like [`Phrase::is_in`], and also in the line's header.
-    pub(super) fn is_anywhere_in(&self, line: &LineText<'_>) -> bool {
-        let is_in_header = || match self.shape {
-            Shape::ShortNumber => false,
-            Shape::Word => !line.is_exported() && self.finder.is_match(line.raw()),
-            Shape::Token => self.finder.is_match(line.raw()),
-            Shape::Phrase => self.finder.is_match(line.raw()) || line.row_has(&self.finder),
-        };
-        self.is_in(line) || is_in_header()
-    }
-
-    /// Whether a line has it, or has it as its level.
-    pub(super) fn is_in(&self, line: &LineText<'_>) -> bool {
-        line.level_names().any(|level| self.text.eq_ignore_ascii_case(level)) || line.has(&self.finder)
+    fn to_expr(&self) -> Expr {
+        Expr::search(self.finder.clone(), record_text)
     }
 }
 
@@ -89,10 +49,9 @@ pub(super) enum Clause {
     Any(Vec<Clause>),
     Not(Box<Clause>),
     Text(Phrase),
-    /// It may also be in the line's header.
     Quoted(Phrase),
-    /// It matches a part of a line, or all of its level.
-    Pattern(Regex),
+    /// One that has no slashes around it also finds its own text.
+    Pattern(Regex, Option<Phrase>),
     Condition(Box<Condition>),
     /// A term such as `user:bob`, which also finds its own text.
     Field(Box<FieldTerm>),
@@ -130,26 +89,22 @@ impl Clause {
         if parts.len() == 1 { parts.remove(0) } else { Clause::Any(parts) }
     }
 
-    pub(super) fn matches(&self, line: &LineText<'_>, scratch: &mut EvalScratch) -> bool {
-        let event = line.event;
+    pub(super) fn to_expr(&self) -> Expr {
+        let of_all = |parts: &[Clause]| parts.iter().map(Clause::to_expr).collect();
         match self {
-            Clause::All(parts) => parts.iter().all(|part| part.matches(line, scratch)),
-            Clause::Any(parts) => parts.iter().any(|part| part.matches(line, scratch)),
-            Clause::Not(part) => !part.matches(line, scratch),
-            Clause::Text(phrase) => phrase.is_in(line),
-            Clause::Quoted(phrase) => phrase.is_anywhere_in(line),
-            Clause::Pattern(finder) => {
-                // `ERROR.*disk` spans the level and the message, while `rr` must not find all errors.
-                let starts_in_level = |level: &str| {
-                    let text = [level, line.shown()].join(" ");
-                    finder.find(&text).is_some_and(|found| found.start() == 0 && found.len() >= level.len())
-                };
-                line.has(finder) || line.level_names().any(starts_in_level)
-            }
-            Clause::Condition(condition) => condition.complete.eval(event.batch, event.index, scratch),
-            Clause::Field(term) => {
-                term.condition.eval(event.batch, event.index, scratch) || term.written.is_in(line)
-            }
+            Clause::All(parts) => Expr::all_of(of_all(parts)),
+            Clause::Any(parts) => Expr::any_of(of_all(parts)),
+            Clause::Not(part) => Expr::none_of(vec![part.to_expr()]),
+            Clause::Text(phrase) | Clause::Quoted(phrase) => phrase.to_expr(),
+            Clause::Pattern(finder, written) => Expr::any_of(
+                written
+                    .iter()
+                    .map(Phrase::to_expr)
+                    .chain([Expr::search(finder.clone(), record_text)])
+                    .collect(),
+            ),
+            Clause::Condition(condition) => condition.complete.clone(),
+            Clause::Field(term) => Expr::any_of(vec![term.condition.clone(), term.written.to_expr()]),
         }
     }
 
@@ -159,7 +114,9 @@ impl Clause {
             Clause::All(parts) | Clause::Any(parts) => parts.iter().flat_map(Clause::finders).collect(),
             Clause::Not(_) | Clause::Condition(_) => Vec::new(),
             Clause::Text(phrase) | Clause::Quoted(phrase) => vec![&phrase.finder],
-            Clause::Pattern(finder) => vec![finder],
+            Clause::Pattern(finder, written) => {
+                written.iter().map(|phrase| &phrase.finder).chain([finder]).collect()
+            }
             Clause::Field(term) => {
                 term.value.iter().chain([&term.written]).map(|phrase| &phrase.finder).collect()
             }
@@ -173,8 +130,12 @@ impl Clause {
             Clause::Any(parts) => SearchTerms::any(parts.iter().map(Clause::index_terms)),
             Clause::Not(_) => SearchTerms::default(),
             Clause::Text(phrase) | Clause::Quoted(phrase) => index_terms::of_shown(&phrase.text),
-            Clause::Pattern(finder) => {
-                Requirement::of_pattern(finder.as_str()).to_terms().map_words(index_terms::of_shown)
+            Clause::Pattern(finder, written) => {
+                let terms =
+                    Requirement::of_pattern(finder.as_str()).to_terms().map_words(index_terms::of_shown);
+                SearchTerms::any(
+                    written.iter().map(|phrase| index_terms::of_shown(&phrase.text)).chain([terms]),
+                )
             }
             Clause::Condition(condition) => condition.complete.search_terms(),
             Clause::Field(term) => {
@@ -205,15 +166,15 @@ impl Clause {
             Clause::Not(part) => part.asks_for_compose(),
             Clause::Condition(condition) => condition.written.as_str() != condition.complete.as_str(),
             Clause::Field(term) => compose_fields::field_of(&term.name).is_some(),
-            Clause::Text(_) | Clause::Quoted(_) | Clause::Pattern(_) => false,
+            Clause::Text(_) | Clause::Quoted(_) | Clause::Pattern(..) => false,
         }
     }
 
-    /// Whether it only asks for all of some texts.
-    pub(super) fn is_words(&self) -> bool {
+    /// Whether a term that has another meaning also finds its own text.
+    pub(super) fn includes_text(&self) -> bool {
         match self {
-            Clause::All(parts) => parts.iter().all(Clause::is_words),
-            other => matches!(other, Clause::Text(_) | Clause::Quoted(_)),
+            Clause::All(parts) | Clause::Any(parts) => parts.iter().any(Clause::includes_text),
+            other => matches!(other, Clause::Field(_) | Clause::Pattern(_, Some(_))),
         }
     }
 
@@ -223,7 +184,7 @@ impl Clause {
             Clause::All(parts) | Clause::Any(parts) => parts.iter().any(|part| part.has_text(test)),
             Clause::Not(part) => part.has_text(test),
             Clause::Text(phrase) => test(&phrase.text),
-            Clause::Quoted(_) | Clause::Pattern(_) | Clause::Condition(_) | Clause::Field(_) => false,
+            Clause::Quoted(_) | Clause::Pattern(..) | Clause::Condition(_) | Clause::Field(_) => false,
         }
     }
 
@@ -243,7 +204,7 @@ impl fmt::Display for Clause {
             Clause::Text(phrase) | Clause::Quoted(phrase) => {
                 write!(f, "\"{}\"", phrase.text.replace('"', "\\\""))
             }
-            Clause::Pattern(finder) => write!(f, "/{finder}/"),
+            Clause::Pattern(finder, _) => write!(f, "/{finder}/"),
             Clause::Condition(condition) => f.write_str(condition.written.as_str()),
             Clause::Field(term) => f.write_str(&term.reading),
         }

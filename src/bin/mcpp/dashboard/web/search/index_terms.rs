@@ -8,8 +8,8 @@ use super::line_text::PYTHON_LEVELS;
 use super::pattern;
 use mcpp::pipeline::skipping::SearchTerms;
 
-/// The page adds these to a line: escapes, and the signs between its parts and of its call.
-static ADDED: LazyLock<Regex> = LazyLock::new(|| pattern(r#"<\*>|\\\S*|[\s="]|[^\x00-\x7f\w]"#));
+/// The page adds these to a line: escapes, and the signs between its parts and of its call, and the dots of a nested name.
+static ADDED: LazyLock<Regex> = LazyLock::new(|| pattern(r#"<\*>|\\\S*|[\s=".]|[^\x00-\x7f\w]"#));
 
 /// The parts of a call's duration.
 static DURATION: LazyLock<Regex> = LazyLock::new(|| pattern(r"(?i)^(?:\d{0,3}\.?\d?|µs|min)$"));

@@ -16,6 +16,7 @@ use super::clause::{Clause, FieldTerm, Phrase};
 use super::{compile_condition, compose_fields, pattern, quoted};
 use crate::dashboard::web::problem::Problem;
 use mcpp::base::config::suggest::near_miss;
+use mcpp::base::event::time_resolution::DefaultZone;
 use mcpp::base::event::{Field, Level};
 
 const MAX_DEPTH: usize = 16;
@@ -43,7 +44,7 @@ static PATTERN_SIGN: LazyLock<Regex> =
 /// A word with a wildcard, or with a placeholder of an error's pattern. Several asterisks are a masked secret.
 static WILDCARD: LazyLock<Regex> = LazyLock::new(|| pattern(r"<\*>|\*+"));
 
-/// A word that is likely to be in a line's header.
+/// A word that also finds the lines of that time.
 static DATE_OR_TIME: LazyLock<Regex> =
     LazyLock::new(|| pattern(r"^(?:[0-9]{4}-|[0-9]{2}:)[0-9][0-9TZ:.,-]+$"));
 
@@ -53,8 +54,8 @@ static TOOL_OF_SERVER: LazyLock<Regex> = LazyLock::new(|| pattern(r"^([\w.-]+)/(
 static QUANTITY: LazyLock<Regex> = LazyLock::new(|| pattern(r"^-?[0-9]{1,15}(\.[0-9]+)?(ms|s|m|h)?$"));
 
 /// Returns the meaning of a text that has a word, and hints about the signs that were read as words.
-pub(super) fn parse(text: &str) -> (Clause, Vec<Problem>) {
-    let mut parser = Parser::default();
+pub(super) fn parse(text: &str, zone: Option<DefaultZone>) -> (Clause, Vec<Problem>) {
+    let mut parser = Parser { zone, ..Parser::default() };
     let clause = parser.any(text, 0);
 
     // Without other syntax, the blanks are a part of a regular expression, as for `grep`.
@@ -64,6 +65,8 @@ pub(super) fn parse(text: &str) -> (Clause, Vec<Problem>) {
 
 #[derive(Default)]
 struct Parser {
+    /// The browser's.
+    zone: Option<DefaultZone>,
     has_syntax: bool,
     hints: Vec<Problem>,
 }
@@ -145,12 +148,9 @@ impl Parser {
             );
         }
 
-        if DATE_OR_TIME.is_match(word) {
-            return Clause::Quoted(Phrase::new(word));
-        }
-        let with_wildcards =
-            || wildcard_pattern(word).and_then(|text| compile_pattern(&text).ok()).map(Clause::Pattern);
-        bare_pattern(word)
+        let with_wildcards = || Some(Clause::Pattern(compile_pattern(&wildcard_pattern(word)?).ok()?, None));
+        time_of_line(word, self.zone)
+            .or_else(|| bare_pattern(word))
             .or_else(with_wildcards)
             .or_else(|| tool_of_server(word))
             .unwrap_or_else(|| Clause::Text(Phrase::new(word)))
@@ -183,7 +183,7 @@ impl Parser {
                 reason.to_owned(),
             );
         });
-        finder.ok().map(Clause::Pattern)
+        finder.ok().map(|finder| Clause::Pattern(finder, None))
     }
 
     fn hint(&mut self, text: String, help: String) {
@@ -201,7 +201,7 @@ pub(super) fn after_negation(text: &str) -> Option<&str> {
 }
 
 /// Brackets without an operator in or before them are text.
-fn has_operator(text: &str) -> bool {
+pub(super) fn has_operator(text: &str) -> bool {
     text.split(' ').any(|word| matches!(word, "OR" | "||" | "AND" | "&&" | "NOT"))
 }
 
@@ -233,12 +233,32 @@ fn compile_pattern(text: &str) -> Result<Regex, regex::Error> {
 /// Reads a text without slashes as a regular expression if it looks like one, and would not match every line.
 fn bare_pattern(text: &str) -> Option<Clause> {
     let finder = PATTERN_SIGN.is_match(text).then(|| compile_pattern(text).ok())??;
-    (!finder.is_match(" ") && !text.contains("**")).then_some(Clause::Pattern(finder))
+    (!finder.is_match(" ") && !text.contains("**")).then(|| Clause::Pattern(finder, Some(Phrase::new(text))))
 }
 
 fn wildcard_pattern(word: &str) -> Option<String> {
     let has_wildcard = word.contains('*') && !word.contains("**");
     has_wildcard.then(|| Vec::from_iter(WILDCARD.split(word).map(regex::escape)).join(".*?"))
+}
+
+/// A date or a time of day finds the lines that have it in UTC or in the browser's zone.
+fn time_of_line(word: &str, zone: Option<DefaultZone>) -> Option<Clause> {
+    let start = DATE_OR_TIME
+        .is_match(word)
+        .then(|| quoted(&format!(" {}", word.replace(',', ".").trim_end_matches('Z'))))?;
+    let mut tests = Vec::new();
+    for zone in zone.into_iter().chain([DefaultZone::Fixed(0)]) {
+        for field in ["timestamp", "engine_time"] {
+            tests.push(format!(r#"format_time({field}, " %FT%T%.9f %T%.9f", "{zone}") contains {start}"#));
+        }
+    }
+    Some(Clause::Field(Box::new(FieldTerm {
+        name: Field::TIMESTAMP.name().to_owned(),
+        condition: compile_condition(&tests.join(" or ")).ok()?.0,
+        reading: quoted(word),
+        written: Phrase::new(word),
+        value: None,
+    })))
 }
 
 /// `SERVER/TOOL`, as a report names a tool, also finds the lines of its calls.
@@ -268,12 +288,18 @@ fn field(found: &Captures<'_>, written: &str) -> Option<Clause> {
         None => value.split('|').collect(),
     };
 
+    // A comparison that is valid as it is written means the same as in an expression.
+    let is_comparison =
+        found.name("operator").is_some() && values.len() == 1 && compile_condition(written).is_ok();
     let written = Phrase::new(written).into_whole_word();
     let to_clause = |value: &str| {
         let name = found["name"].trim_start_matches('@');
-        let (mut text, is_in_line) = to_condition(&found["name"], operator, value);
+        let (mut text, is_in_line) = match is_comparison {
+            true => (written.text.clone(), false),
+            false => to_condition(&found["name"], operator, value),
+        };
         let reading = text.clone();
-        if operator == "==" {
+        if operator == "==" && !is_comparison {
             text += &compose_fields::alternatives(name, &unquoted(value));
         }
 

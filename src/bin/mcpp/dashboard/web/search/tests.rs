@@ -63,13 +63,13 @@ fn a_mistake_is_a_hint_with_its_place_in_the_units_of_a_browser() {
 
 proptest::proptest! {
     #[test]
-    fn any_text_has_a_meaning_and_is_found_in_itself(
+    fn any_text_has_a_meaning(
         text in r#"(where |stats |count\(\)|level|head 1|OR|NOT|[ \t"'`|=<:/*.!()\[\]\\é😀a1-]){0,12}"#,
     ) {
         let search = Search::parse(&text, None);
         for [start, end] in search.warnings.iter().filter_map(|warning| warning.span) {
             assert!(start <= end && end <= text.encode_utf16().count());
         }
-        assert!(search.steps.is_some() || text.trim().is_empty() || !search.find_in(&text).is_empty());
+        assert!(search.steps.is_some() || text.trim().is_empty() || search.selector.is_some());
     }
 }

@@ -134,7 +134,7 @@ impl ReadPlanner<'_> {
         let mut text = TextFile::open(&file.path).ok().filter(|_| !*self.limit.shutdown.borrow())?;
         let is_exported = uses_index && is_export(&mut text);
         // Context may be a call that has begun anywhere.
-        let search = self.limit.search().filter(|_| need.dependence < Dependence::Log && !need.has_context());
+        let search = self.limit.search().filter(|_| need.dependence < Dependence::Log);
         match (text.is_plain(), search) {
             _ if file.size == 0 => Some(FileSurvey { length: 0, content: Content::Exported }),
             (false, _) if is_exported => self.build_index(file, &need.terms).map(indexed),

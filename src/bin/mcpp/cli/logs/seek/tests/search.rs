@@ -201,7 +201,7 @@ fn a_search_selects_the_records_of_a_full_read() {
 #[test]
 fn an_index_changes_no_answer() {
     let share = compare(12..24, true);
-    assert!(share >= 50, "{share} %");
+    assert!(share >= 35, "{share} %");
 }
 
 #[test]

@@ -1,6 +1,16 @@
-//! Judges whether a field that no record has was meant to be one that a record has.
+//! Finds the name that was meant in place of one that no record has.
 
+use std::collections::BTreeMap;
+
+use super::leaves::to_shown;
+use super::probe::{NameUse, Need, Probe};
 use crate::base::config::suggest::near_miss;
+use crate::base::event::{Batch, Field};
+use crate::pipeline::expr::{EvalScratch, Expr};
+use crate::pipeline::stages::fields::field_path::FieldPath;
+
+/// The number of related names of a batch with which a gate is tried.
+const MAX_TRIALS: usize = 64;
 
 /// In a shorter word, one other letter makes another word: `code` and `node`.
 const MIN_MISSPELT_LEN: usize = 5;
@@ -9,7 +19,7 @@ const MIN_MISSPELT_LEN: usize = 5;
 const FAILURE_WORDS: [&str; 6] = ["err", "exc", "fail", "fault", "panic", "stack"];
 
 /// How a record's name resembles the one that was asked for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Likeness {
     /// It is the same name in another spelling, or with further parts around it.
     NearMiss,
@@ -18,7 +28,78 @@ pub(super) enum Likeness {
     Unrelated,
 }
 
-pub(super) fn likeness(asked: &str, found: &str) -> Likeness {
+/// The nearest of the names that records have had.
+#[derive(Debug, Default)]
+pub(super) struct NearestName {
+    /// With the number of letters by which it differs, and as a warning may show it.
+    pub found: Option<(Likeness, usize, String)>,
+    /// The asked name covers values that cannot be read as one.
+    pub is_compound: bool,
+    /// A related name is a near miss if this gate would match with it.
+    gate: Option<Expr>,
+}
+
+impl NearestName {
+    pub(super) fn for_gate(gate: Option<Expr>) -> NearestName {
+        NearestName { gate, ..NearestName::default() }
+    }
+
+    pub(super) fn offer(
+        &mut self,
+        asked: &FieldPath,
+        usage: NameUse,
+        names: &BTreeMap<Vec<u8>, bool>,
+        batch: &Batch,
+    ) {
+        let mut trials = 0..MAX_TRIALS;
+        for name in names.keys().filter_map(|name| str::from_utf8(name).ok()) {
+            let likeness = match (likeness(asked.own_name(), name), &self.gate) {
+                (Likeness::Unrelated, _) => continue,
+                (Likeness::Related, Some(gate))
+                    if trials.next().is_some() && matches_with(gate, asked.name, name, batch) =>
+                {
+                    Likeness::NearMiss
+                }
+                (likeness, _) => likeness,
+            };
+            // An expression reads one element of a list.
+            let mut shown = to_shown(name);
+            let is_read = matches!(usage, NameUse::Value | NameUse::Copy) && shown == name;
+            for (dot, _) in name.rmatch_indices('.').filter(|_| is_read) {
+                if names.get(&name.as_bytes()[..dot]) == Some(&true) {
+                    shown.insert_str(dot, "[0]");
+                }
+            }
+            let offered = (likeness, strsim::osa_distance(asked.own_name(), name), shown);
+            self.found = self.found.take().into_iter().chain([offered]).min();
+        }
+    }
+
+    /// Whether it differs from the asked name by a single letter.
+    pub(super) fn is_typo(&self, asked: &FieldPath) -> bool {
+        asked.own_name().len() > 3 && matches!(self.found, Some((_, 1, _)))
+    }
+}
+
+/// Whether a gate would match a record if it read `new` in place of `old`. mcpp's own names are never meant.
+fn matches_with(gate: &Expr, old: &str, new: &str, batch: &Batch) -> bool {
+    let field = Field::named(new);
+    if Probe::of_read(field, Need::Required).is_none() || field.alias_target().is_some() {
+        return false;
+    }
+
+    let mut text = gate.as_str().to_owned();
+    for (_, range) in gate.field_names().into_iter().rev().filter(|(name, _)| *name == old) {
+        if text.get(range.clone()).is_some() {
+            text.replace_range(range, new);
+        }
+    }
+    let mut scratch = EvalScratch::default();
+    Expr::parse(text.as_str())
+        .is_ok_and(|variant| batch.alive().any(|row| variant.eval(batch, row, &mut scratch)))
+}
+
+fn likeness(asked: &str, found: &str) -> Likeness {
     let parts = Vec::from_iter(found.split('.'));
     for start in 0..parts.len() {
         if (start + 1..=parts.len()).any(|end| is_same_name(asked, &parts[start..end].join("."))) {
