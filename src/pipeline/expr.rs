@@ -37,7 +37,7 @@ pub use eval::EvalScratch;
 use field_count::{FieldCount, FieldRole};
 pub use requirement::Upstream;
 use term::{Term, TermKind};
-pub use value::{elements, plain, quantity};
+pub use value::{elements, id_of_user, plain, quantity};
 
 /// The value of `now()`. Only a command that reads a log once has it: a pipeline's results must not depend on the clock.
 static NOW: OnceLock<Nanos> = OnceLock::new();

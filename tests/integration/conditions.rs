@@ -41,7 +41,8 @@ fn write_log(dir: &Path, records: &[Value]) {
 /// A term and its truth, which is computed from the generated record.
 type Term = (&'static str, fn(&Value) -> bool);
 
-const CONDITIONS: [Term; 10] = [
+const CONDITIONS: [Term; 11] = [
+    (r#"upper(user) starts_with "B""#, |one| one["user"] == "bob" || one["user"]["id"] == "bob"),
     (r#"path == "/healthz""#, |one| one["path"] == "/healthz"),
     (r#"path != "/healthz""#, |one| one["path"] != "/healthz"),
     (r#"path != """#, |one| !one["path"].is_null() && one["path"] != ""),
@@ -147,6 +148,33 @@ fn a_search_selects_the_same_set_in_a_log_and_in_its_export() {
 }
 
 #[test]
+#[ignore = "needs curl"]
+fn a_pasted_line_finds_itself_and_typed_terms_keep_their_meaning_beside_a_time() {
+    let dir = test_dir();
+    let lines = [
+        "2026-01-05 10:00:01,100 ERROR command tar -xzf failed",
+        "2026-01-05 10:00:02,100 - shop - ERROR - 404 NOT FOUND",
+        r#"{"time":"2026-01-05T10:00:03Z","level":"warn","msg":"caf\u00e9 \u003c 3","err":null}"#,
+        "2026-01-05T10:00:04.000Z  INFO 7 --- [main] c.e.Shop : pool closed",
+    ];
+    write_file(dir.path(), "app.log", lines.join("\n") + "\n");
+    mcpp(["logs", "app.log", "--format=json", "--output=export.ndjson"])
+        .current_dir(dir.path())
+        .output()
+        .assert_code(0);
+
+    for input in ["app.log", "export.ndjson"] {
+        let words = ["dashboard", input, "--web=127.0.0.1:0", "--data-dir=data"];
+        let page = Dashboard::start(mcpp(words).current_dir(dir.path()));
+        let all = page.texts("");
+        let typed = [("level:error 10:00:02", 1), ("clos* 10:00:04", 3), ("ERROR: tar OR zzz", 0)];
+        for (search, line) in lines.into_iter().zip(0..).chain(typed) {
+            assert_eq!(page.texts(&format!("q={search}")), all[line..=line], "{search} in {input}");
+        }
+    }
+}
+
+#[test]
 fn a_command_has_one_zone() {
     let log = "2026-05-04T10:00:00Z ERROR a\n2026-05-04T12:30:00Z ERROR b\n2026-05-04T22:30:00Z ERROR c\n";
     for (machine, flag) in [("Europe/Berlin", "--quiet"), ("Asia/Tokyo", "--zone=Europe/Berlin")] {
@@ -200,6 +228,13 @@ fn each_series_has_a_row_in_each_bucket() {
         query("stats stddev(n), list(level)").text(),
         "stddev,list\n1.527525232,\"[\"\"ERROR\"\",\"\"ERROR\"\",\"\"INFO\"\"]\"\n"
     );
+    let period = [
+        "query",
+        "stats count() by 1m | stats count()",
+        "--since=2026-05-04T09:55Z",
+        "--until=2026-05-04T10:10Z",
+    ];
+    assert_eq!(mcpp(period).args(["--format=csv"]).stdin(log).output().text(), "count\n15\n");
     query("stats count() by 100us").assert_code(1).assert_stderr_contains("1,000,000 rows of empty buckets");
 }
 
@@ -220,6 +255,8 @@ fn a_value_that_cannot_be_compared_is_reported_and_fails_a_check() {
         (["logs", "-", "--where=ms > 1000"], 0, "1 value of `ms`, as where `ms` is `1,250`"),
         (["logs", "-", "--where=float(ms) / 1000 > 1"], 0, "1 value of `ms`"),
         (["query", "head 9 | where ms > 1000", "-"], 0, "another type: 1"),
+        (["query", "stats count(ms > 1000), sum(ms / 2)", "-"], 0, "another type: 2"),
+        (["logs", "-", "--fail-on=(ms ?? other) > 1000"], 1, "cannot compare 1 value of `ms`"),
         (["logs", "-", "--fail-on=ms > 1000"], 1, "cannot compare 1 value of `ms`"),
     ] {
         mcpp(words).stdin(log).output().assert_code(code).assert_stderr_contains(said);

@@ -141,7 +141,10 @@ fn columns_take_any_name_and_hide_the_fields_of_the_record() {
             "stats count() as level, sum(b) as id | where id == 2 | set level = level + id",
             json!({ "level": 3, "id": 2 }),
         ),
-        ("stats count() by user as u, level | where level >= WARN | fields u.id", json!({ "u.id": 7 })),
+        (
+            "stats count() by record.user as u, level | where level >= WARN | fields u.id",
+            json!({ "u.id": 7 }),
+        ),
         ("sort a | fields user.id, format('{b}/{level}') as text", json!({ "user.id": 7, "text": "2/WARN" })),
         ("fields message | head 1 | top 1 pattern", json!({ "pattern": "took <*>", "count": 1 })),
         (

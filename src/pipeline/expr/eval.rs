@@ -3,11 +3,14 @@
 use std::cmp::Ordering;
 
 use super::arithmetic::{self, Operator};
+use super::field_count::FieldRole;
 use super::functions::{Invocation, MAX_ARGUMENTS, Parameter};
 use super::term::{FunctionCall, Selector, Term, TermKind, joins_text};
-use super::value::{elements, order, order_quantities, order_values, plain, within_limit};
+use super::value::{
+    elements, id_of_user, order, order_quantities, order_values, plain, quantity, within_limit,
+};
 use super::{CompareOp, Comparison, Expr, ExprNode, FieldRef, Literal, LiteralValue, Relation, ValueExpr};
-use crate::base::event::field::{USER, USER_ID, exported_as};
+use crate::base::event::field::{USER, exported_as};
 use crate::base::event::{Batch, Event, Field, Value, escape, json};
 use crate::base::lexer::encoding::searchable;
 use crate::base::text::ndjson::hex_digits;
@@ -47,7 +50,12 @@ impl ValueExpr {
         row: usize,
         scratch: &'a mut EvalScratch,
     ) -> Option<Value<'a>> {
-        eval_term(&self.root, Event { batch, index: row }, scratch)
+        let event = Event { batch, index: row };
+        let value = eval_term(&self.root, event, scratch);
+        if value.is_none() && matches!(self.root.kind, TermKind::Arithmetic(..)) {
+            note_operands(&self.root, event);
+        }
+        value
     }
 }
 
@@ -195,11 +203,16 @@ fn compared_value<'a>(compare: &Comparison<FieldRef>, batch: &'a Batch, row: usi
     if compare.subject.field.is_export_key() {
         return exported_value(compare, batch, row);
     }
-    match value_of(&compare.subject, batch, row) {
-        object @ Value::Json([b'{', ..]) if &*compare.subject.text == USER && !compare.op.is_textual() => {
-            Some(batch.value(row, Field::named(USER_ID))).filter(|id| *id != Value::Missing).unwrap_or(object)
-        }
-        value => value,
+    plain_user(&compare.subject, value_of(&compare.subject, batch, row))
+}
+
+/// Takes the id in place of an object `user`.
+#[inline]
+fn plain_user<'a>(name: &FieldRef, value: Value<'a>) -> Value<'a> {
+    if matches!(value, Value::Json([b'{', ..])) && name.name_in_record() == USER {
+        id_of_user(value)
+    } else {
+        value
     }
 }
 
@@ -213,14 +226,32 @@ fn wants_quantity<S>(compare: &Comparison<S>) -> bool {
 fn note_other_type(sides: &[&Term], event: Event<'_>, wants_quantity: bool) {
     let (mut blamed, mut has_all) = (None, true);
     for side in sides {
-        side.visit_fields(&mut |name, _| {
+        side.visit_fields(&mut |name, role| {
             let value = event.batch.value_named(event.index, name.field, &name.text);
-            has_all &= value != Value::Missing;
-            blamed = blamed.or(name.count.get().map(|count| (count, value)));
+            has_all &= value != Value::Missing || role != FieldRole::Read;
+            let count = name.count.get().filter(|_| value != Value::Missing);
+            blamed = blamed.or(count.map(|count| (count, value)));
         });
     }
     if let Some((count, value)) = blamed.filter(|_| has_all) {
         count.note_other_type(value, wants_quantity);
+    }
+}
+
+/// Counts the texts that are no quantities, after a calculation has failed.
+#[cold]
+fn note_operands(term: &Term, event: Event<'_>) {
+    let TermKind::Arithmetic(first, rest) = &term.kind else { return };
+    for operand in rest.iter().map(|(_, term)| term).chain([&**first]).filter(|_| !joins_text(first, rest)) {
+        if let TermKind::Field(name) = &operand.kind
+            && let Some(count) = name.count.get()
+            && let Some(value @ Value::Text(_)) =
+                plain(value_of(name, event.batch, event.index), &mut Vec::new())
+            && quantity(value).is_none()
+            && rest.iter().any(|(op, _)| *op != Operator::Add)
+        {
+            count.note_other_type(value, true);
+        }
     }
 }
 
@@ -386,8 +417,14 @@ fn eval_term<'a>(term: &'a Term, event: Event<'a>, scratch: &'a mut EvalScratch)
 
 /// Evaluates a term and converts the result to text.
 fn eval_text<'a>(term: &'a Term, event: Event<'a>, scratch: &'a mut EvalScratch) -> Option<&'a [u8]> {
-    let (out, [operand]) = scratch.split();
-    match eval_term(term, event, operand)? {
+    let (out, [operand, unescaped]) = scratch.split();
+    let value = match (&term.kind, eval_term(term, event, operand)?) {
+        (TermKind::Field(name), object @ Value::Json(_)) => {
+            plain(plain_user(name, object), &mut unescaped.text)?
+        }
+        (_, value) => value,
+    };
+    match value {
         Value::Text(text) | Value::Json(text) => Some(text),
         other => {
             write_value(other, out);

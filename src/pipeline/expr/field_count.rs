@@ -24,7 +24,7 @@ pub struct FieldCount {
     /// Counted until the field is present, and only up to about [`ENOUGH_ABSENCES`].
     absent: AtomicU64,
     other_type: AtomicU64,
-    /// Whether a value of another type was compared with a quantity, and starts like one.
+    /// Whether a value of another type was compared with a quantity, and starts like one, perhaps after a sign.
     may_be_quantity: AtomicBool,
     example: OnceLock<String>,
 }
@@ -57,7 +57,7 @@ impl FieldCount {
             return;
         }
         self.other_type.fetch_add(1, Relaxed);
-        self.may_be_quantity.fetch_or(wants_quantity && text[0].is_ascii_digit(), Relaxed);
+        self.may_be_quantity.fetch_or(wants_quantity && text.iter().take(3).any(u8::is_ascii_digit), Relaxed);
         self.note_example(value);
     }
 

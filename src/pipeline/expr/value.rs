@@ -119,6 +119,12 @@ fn parse_with_unit(text: &[u8]) -> Option<Value<'static>> {
     }
 }
 
+/// The id in the value of `user`, if that is an object with one.
+pub fn id_of_user(user: Value<'_>) -> Value<'_> {
+    let Value::Json(object @ [b'{', ..]) = user else { return user };
+    Some(json::get_path(object, b"id")).filter(|id| *id != Value::Missing).unwrap_or(user)
+}
+
 /// The JSON text of each element, if the value is a list.
 pub fn elements(value: Value<'_>) -> Option<impl Iterator<Item = &[u8]> + Clone> {
     let Value::Json(list) = value else { return None };

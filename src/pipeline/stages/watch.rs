@@ -134,11 +134,13 @@ impl StepWatch {
     pub fn for_gate(gate: &Expr) -> StepWatch {
         let counted = gate.clone();
         let mut watch = StepWatch { asked: Some(Steps::default()), ..StepWatch::default() };
-        for used in counted.field_uses().into_iter().filter(|used| used.role != FieldRole::Alternative) {
-            let Some(probe @ Probe::Field { .. }) = Probe::of_read(used.field, Need::Required) else {
+        for used in counted.field_uses() {
+            let need = if used.role == FieldRole::Alternative { Need::Optional } else { Need::Required };
+            let Some(probe @ Probe::Field { .. }) = Probe::of_read(used.field, need) else {
                 continue;
             };
-            let step = Step::new("", 0, probe).of_gate((used.role == FieldRole::Read).then(|| gate.clone()));
+            let step =
+                Step::new("", 0, probe).of_gate((used.role != FieldRole::Tested).then(|| gate.clone()));
             used.count_in(&watch.push(step).count);
         }
         watch.gate = (!watch.is_empty()).then_some(counted);
@@ -149,8 +151,13 @@ impl StepWatch {
     /// The reasons why a gate could not match, each with its remedy. An absent field alone is none: a log without errors
     /// has no `error.message`.
     pub fn gate_obstacles(&self) -> Vec<String> {
-        let obstacles =
-            BTreeSet::from_iter(self.steps.iter().filter_map(|step| warning::gate_obstacle(step)));
+        let is_alternative = |step: &Step| step.probe.required_name().is_none();
+        let has_alternative = self.steps.iter().any(|step| is_alternative(step) && step.count.is_present());
+        let steps = self
+            .steps
+            .iter()
+            .filter(|step| step.count.is_present() || !(has_alternative && is_alternative(step)));
+        let obstacles = BTreeSet::from_iter(steps.filter_map(|step| warning::gate_obstacle(step)));
         Vec::from_iter(obstacles.iter().map(|text| blank_controls(text)))
     }
 

@@ -61,7 +61,7 @@ async function search(page: Page, text: string): Promise<Lines> {
   return response.json();
 }
 
-test("random pieces of the samples' lines find their lines, in a log and in its export", async () => {
+test("quoted pieces of the samples' lines find their lines, in a log and in its export", async () => {
   const paths = readdirSync(SAMPLES, { recursive: true, encoding: "utf8" }).filter((name) =>
     /std(err|out)\.log$/.test(name),
   );
@@ -87,12 +87,10 @@ test("random pieces of the samples' lines find their lines, in a log and in its 
 
       for (let round = 0; round < PASTES; round++) {
         const line = unmasked[random(unmasked.length)] ?? assert.fail();
-        // An export lacks the raw line, and so does a call that mcpp has derived.
-        const raw = round % 2 && !/^[→✓✗]/.test(line.text) && chosen[parseInt(line.server, 10)];
-        const piece = pieceOf(stripVTControlCharacters(raw || line.text).replace(/\s+/g, " "));
-        const found = await search(page, piece);
+        const piece = pieceOf(stripVTControlCharacters(line.text).replace(/\s+/g, " ")).replace(/\\+("|$).*/, "");
+        const found = await search(page, `"${(piece || line.text.slice(0, 3)).replaceAll('"', '\\"')}"`);
         assert.ok(
-          /^\d{1,5}$/.test(piece) || found.lines.some(({ id }) => id === line.id),
+          found.lines.some(({ id }) => id === line.id),
           `${piece} does not find ${line.text}`,
         );
       }

@@ -254,6 +254,11 @@ impl Query {
         let total = Total { printer: RowPrinter::new(&self, out, width), groups, rows, notes, error: None };
         let local = self.segments[0].stages.iter().skip_while(|stage| stage.to_settings().is_some());
         let compared = Arc::default();
+        for source in self.segments.iter().flat_map(|segment| segment.collector.sources()) {
+            if let ValueSource::Computed(value) = source {
+                value.field_uses().iter().for_each(|used| used.count_in(&compared));
+            }
+        }
         let local_stages = local.map(|stage| stage.build(&compared)).collect();
         QueryRun(Arc::new(SharedRun {
             query: self,
@@ -291,7 +296,10 @@ impl QueryNotes {
         let counts = [
             ("damaged lines left out", self.damaged),
             ("values left out because they are not numbers", self.not_numbers),
-            ("values that `where` could not compare, because they are of another type", self.not_compared),
+            (
+                "values that could not be compared or computed with, because they are of another type",
+                self.not_compared,
+            ),
         ];
         let functions = [
             ("estimated within 1 %, from over 4,096 values".to_owned(), &self.inexact.estimates),
@@ -365,17 +373,20 @@ impl Collector {
         Ok(InexactResults::default())
     }
 
-    fn demand(&self) -> FieldDemand {
-        let sources: Vec<&ValueSource> = match self {
+    fn sources(&self) -> Vec<&ValueSource> {
+        match self {
             Collector::Stats(stats) => {
                 let inputs = stats.inputs.iter().filter_map(|(_, input)| input.as_ref());
                 stats.keys.iter().chain(inputs).chain(&stats.time).collect()
             }
             Collector::Sort(sort) => sort.keys.iter().map(|(key, _)| key).chain(&sort.values).collect(),
             Collector::Print(values) => values.iter().collect(),
-        };
+        }
+    }
+
+    fn demand(&self) -> FieldDemand {
         let mut demand = FieldDemand::default();
-        sources.into_iter().for_each(|source| source.add_demand(&mut demand));
+        self.sources().into_iter().for_each(|source| source.add_demand(&mut demand));
         demand
     }
 }
@@ -388,7 +399,7 @@ struct SharedRun {
     query: Query,
     /// The stages of the first segment from its first `unnest` on.
     local_stages: Vec<LocalStage>,
-    /// The values of all conditions that the query evaluates itself.
+    /// The values of all expressions that the query evaluates itself.
     compared: Arc<FieldCount>,
     period: Period,
     stop: watch::Sender<bool>,

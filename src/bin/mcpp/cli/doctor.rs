@@ -110,6 +110,7 @@ impl DoctorArgs {
 /// Runs the command and returns the exit code.
 pub fn run(args: &DoctorArgs) -> CommandResult {
     let flags = &args.input;
+    flags.set_clock(None);
     if flags.desktop {
         return desktop::show(args.format, &installation(false));
     }

@@ -304,10 +304,8 @@ impl InputFlags {
         let mut list = Vec::new();
         if self.names_deployments(arguments) || !self.names_recordings(arguments) {
             list = targets::resolve(self, &arguments.targets, purpose)?;
-        } else if let Some(name) = self.engine.kind.exclude_container.first() {
-            print_notice(&format!(
-                "--exclude-container does not apply to files; use --where 'deployment != \"{name}\"'"
-            ));
+        } else if !self.engine.kind.exclude_container.is_empty() {
+            print_notice("--exclude-container does not apply to files; use --where 'deployment != \"NAME\"'");
         }
         list.extend(self.resolve_recordings(arguments, period, purpose)?);
         Ok(Inputs { list, lines: self.line_options() })

@@ -106,6 +106,7 @@ impl MetricsArgs {
 
 /// Writes the metrics, or serves them.
 pub fn run(args: &MetricsArgs) -> CommandResult {
+    args.input.set_clock(None);
     if args.serve.is_some() && args.format.is_some_and(|format| format != MetricsOutput::Prometheus) {
         return Err(usage("--serve supports only the Prometheus formats; remove --format"));
     }

@@ -13,6 +13,7 @@ use crate::base::masking::mask_log_text;
 use crate::base::masking::secret_names::mentions_secret;
 use crate::base::wording::count;
 use crate::pipeline::expr::field_count::ENOUGH_ABSENCES;
+use crate::pipeline::stages::fields::field_path::FieldPath;
 
 /// The length of a quoted value, in characters.
 const EXAMPLE_LEN: usize = 80;
@@ -40,7 +41,7 @@ pub(super) struct Wording {
 
 /// Why a step's field has kept its gate from matching.
 pub(super) fn gate_obstacle(step: &Step) -> Option<String> {
-    let name = step.probe.required_name()?;
+    let Probe::Field { path: FieldPath { name, .. }, .. } = &step.probe else { return None };
     if step.count.may_be_quantity() {
         let values = count(step.count.other_type(), "value");
         return Some(format!("it cannot compare {values} of `{name}`; {SAME_TYPE}"));
@@ -73,7 +74,7 @@ impl Wording {
             _ if step.count.other_type() == 0 => None,
             Probe::Field { path, .. } => {
                 let example = self.quote_example(step, Some(path.field));
-                Some(format!("{actor} could not compare {values} of `{}`{example}; {SAME_TYPE}", path.name))
+                Some(format!("{actor} could not use {values} of `{}`{example}; {SAME_TYPE}", path.name))
             }
             Probe::Conversion { field } => {
                 let (name, example) = (field.name(), self.quote_example(step, Some(*field)));

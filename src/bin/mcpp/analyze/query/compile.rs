@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use super::empty_buckets::EmptyRuns;
+use super::empty_buckets::{EmptyRuns, IfEmpty};
 use super::print::QueryFormat;
 use super::rows::{Buckets, ValueSource, WHOLE_RECORD};
 use super::sort::Sort;
@@ -20,7 +20,7 @@ use mcpp::base::event::field::{KNOWN, PATTERN, root_name};
 use mcpp::base::event::time_resolution::DefaultZone;
 use mcpp::base::event::{Field, FieldType, Presence, Schema, nanos};
 use mcpp::pipeline::expr::{Expr, ExprError, ValueExpr};
-use mcpp::pipeline::stages::aggregate::AggregateFunction;
+use mcpp::pipeline::stages::aggregate::{AccumulatorKind, AggregateFunction};
 use mcpp::pipeline::stages::read_only_reason;
 use mcpp::pipeline::stages::set;
 
@@ -555,9 +555,16 @@ impl Compiler<'_> {
 
         let (_, storage) = stats.keys.iter().zip(outputs).find(|(key, _)| key.buckets().is_some())?;
         let column = self.columns.iter().position(|column| column.storage == *storage)?;
-        let is_result =
-            self.columns.iter().map(|column| !outputs[..stats.keys.len()].contains(&column.storage));
-        (self.columns.len() > stats.keys.len()).then(|| EmptyRuns::new(column, is_result.collect()))
+        let if_empty = |column: &Column| {
+            let at = outputs.iter().position(|storage| *storage == column.storage);
+            match at.map(|at| at.checked_sub(stats.keys.len()).map(|at| stats.functions[at].0.accumulator)) {
+                Some(None) => IfEmpty::Key,
+                Some(Some(AccumulatorKind::Count | AccumulatorKind::Different)) => IfEmpty::Zero,
+                _ => IfEmpty::Missing,
+            }
+        };
+        let has_results = !self.diags.has_errors() && self.columns.len() > stats.keys.len();
+        has_results.then(|| EmptyRuns::new(column, self.columns.iter().map(if_empty).collect()))
     }
 
     fn finish(mut self) -> Query {

@@ -7,6 +7,7 @@ use super::rows::{Buckets, ResultRow, TextKeys, ValueSource, decode, encode};
 use mcpp::base::event::{Nanos, Value};
 use mcpp::base::telemetry::TimeExtent;
 use mcpp::base::wording::grouped;
+use mcpp::read::Period;
 
 /// Limit on the rows that a `stats` makes for empty buckets.
 pub(super) const MAX_EMPTY_ROWS: u64 = 1_000_000;
@@ -62,13 +63,21 @@ impl Series {
         }
     }
 
-    /// Passes the key of each series in each bucket, from the first with a record to the last.
+    /// Passes the key of each series in each bucket, from the first with a record to the last. A period with both
+    /// ends has all of its buckets.
     pub fn for_each_key(
         self,
         sources: &[ValueSource],
+        period: Period,
         mut take: impl FnMut(&[u8], TextKeys) -> Result<(), QueryError>,
     ) -> Result<(), QueryError> {
         let Some(((_, buckets), (first, last))) = shortest(sources).zip(self.starts.0) else { return Ok(()) };
+        let (first, last) = match period.since.zip(period.until) {
+            Some((since, until)) => {
+                (first.min(buckets.start(since)), last.max(buckets.start(until.saturating_sub(1))))
+            }
+            None => (first, last),
+        };
         let count = last.abs_diff(first) / buckets.length.unsigned_abs() + 1;
         let empty = count.saturating_mul(self.all.len() as u64).saturating_sub(self.groups);
         if first != last && (empty > MAX_EMPTY_ROWS || self.bytes > MAX_SERIES_BYTES) {
@@ -89,27 +98,38 @@ impl Series {
     }
 }
 
+/// What a column has in the row of an empty bucket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum IfEmpty {
+    Key,
+    Zero,
+    Missing,
+}
+
 /// Folds the long runs of empty rows in a table.
 #[derive(Clone, Debug)]
 pub(super) struct EmptyRuns {
     /// The index of the buckets' column.
     column: usize,
-    /// Whether each column is a function's.
-    is_result: Vec<bool>,
+    columns: Vec<IfEmpty>,
     /// The encoded first rows of the current run, and its length.
     run: Vec<Vec<u8>>,
     length: u64,
 }
 
 impl EmptyRuns {
-    pub fn new(column: usize, is_result: Vec<bool>) -> EmptyRuns {
-        EmptyRuns { column, is_result, run: Vec::new(), length: 0 }
+    pub fn new(column: usize, columns: Vec<IfEmpty>) -> EmptyRuns {
+        EmptyRuns { column, columns, run: Vec::new(), length: 0 }
     }
 
     /// Takes the next row, and returns those to show.
     pub fn push(&mut self, row: ResultRow) -> Vec<ResultRow> {
-        let is_nothing = |value| matches!(value, Value::Missing | Value::Int(0) | Value::Float(0.0));
-        if !row.values().zip(&self.is_result).all(|(value, is_result)| !is_result || is_nothing(value)) {
+        let is_empty = |(value, column): (Value<'_>, &IfEmpty)| match column {
+            IfEmpty::Key => true,
+            IfEmpty::Zero => matches!(value, Value::Int(0) | Value::Float(0.0)),
+            IfEmpty::Missing => value == Value::Missing,
+        };
+        if !row.values().zip(&self.columns).all(is_empty) {
             let mut rows = self.end_run();
             rows.push(row);
             return rows;
@@ -130,8 +150,8 @@ impl EmptyRuns {
         }
 
         let (label, mut values) = (format!("… {} empty", grouped(length)), Vec::new());
-        for (at, (value, is_result)) in decode(&run[0]).zip(&self.is_result).enumerate() {
-            let other = if *is_result { value } else { Value::Missing };
+        for (at, (value, column)) in decode(&run[0]).zip(&self.columns).enumerate() {
+            let other = if *column == IfEmpty::Key { Value::Missing } else { value };
             encode(if at == self.column { Value::Text(label.as_bytes()) } else { other }, &mut values);
         }
         vec![ResultRow::new(&[], &values)]

@@ -2,13 +2,14 @@
 //!
 //! The same bytes serve as a row, as the key of a group and as the last criterion of a sort.
 
+use mcpp::base::event::field::USER;
 use mcpp::base::event::time_resolution::DefaultZone;
 use mcpp::base::event::{
     Batch, Cursor, DAY, Event, Field, FieldDemand, HOUR, Identity, Level, NO_TIME, Nanos, PartitionId,
     RecordField, Row, Span, Text, Value,
 };
 use mcpp::base::text::ndjson;
-use mcpp::pipeline::expr::{EvalScratch, Expr, ValueExpr, plain};
+use mcpp::pipeline::expr::{EvalScratch, Expr, ValueExpr, id_of_user, plain};
 
 /// The name of the column with the whole record as JSON. No name in a query is empty.
 pub(super) const WHOLE_RECORD: &str = "";
@@ -95,7 +96,7 @@ impl ValueSource {
             _ => (Cursor::default(), ""),
         };
         let (scratch, text) = Default::default();
-        ValueReader { source: self, batch, cursor, name, bucket: None, scratch, text }
+        ValueReader { source: self, batch, cursor, name, is_user: name == USER, bucket: None, scratch, text }
     }
 }
 
@@ -105,12 +106,23 @@ pub(super) struct ValueReader<'a> {
     batch: &'a Batch,
     cursor: Cursor<'a>,
     name: &'static str,
+    is_user: bool,
     bucket: Option<Buckets>,
     scratch: EvalScratch,
     text: Vec<u8>,
 }
 
 impl ValueReader<'_> {
+    /// The row's value as a group's key, in which an object `user` stands for its id.
+    #[inline(always)]
+    pub fn read_key(&mut self, row: usize) -> Value<'_> {
+        if let (true, ValueSource::Field(field)) = (self.is_user, self.source) {
+            let user = id_of_user(self.batch.value_named(row, *field, USER));
+            return plain(user, &mut self.text).unwrap_or(Value::Missing);
+        }
+        self.read(row)
+    }
+
     /// The row's value. Text has no escapes, and JSON is a list, an object or an oversized number.
     #[inline(always)]
     pub fn read(&mut self, row: usize) -> Value<'_> {

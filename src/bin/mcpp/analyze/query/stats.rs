@@ -144,7 +144,7 @@ impl Stats {
             key.clear();
             let mut text_keys = 0;
             for (place, reader) in keys.iter_mut().enumerate() {
-                let written = reader.read(at);
+                let written = reader.read_key(at);
                 let value = canonical(written);
                 let was_text = matches!(written, Value::Text(_)) && !matches!(value, Value::Text(_));
                 text_keys |= TextKeys::from(was_text).unbounded_shl(place as u32);
@@ -200,7 +200,7 @@ impl Stats {
         period: Period,
         emit: RowSink<'_>,
     ) -> Result<InexactResults, QueryError> {
-        total.add_empty_buckets(self)?;
+        total.add_empty_buckets(self, period)?;
         let (first, last) = total.times.0.unzip();
         let range = period.since.or(first).zip(period.until.or(last));
         let whole: Nanos = range.map_or(0, |(since, until)| until.saturating_sub(since));
@@ -432,9 +432,9 @@ fn to_input(value: Value<'_>, accumulator: &Accumulator) -> Option<OwnedValue> {
 
 impl Groups {
     /// Merges a group without rows into each bucket of each series.
-    fn add_empty_buckets(&mut self, stats: &Stats) -> Result<(), QueryError> {
+    fn add_empty_buckets(&mut self, stats: &Stats, period: Period) -> Result<(), QueryError> {
         let mut empty = Groups::default();
-        std::mem::take(&mut self.series).for_each_key(&stats.keys, |key, text_keys| {
+        std::mem::take(&mut self.series).for_each_key(&stats.keys, period, |key, text_keys| {
             if let (Err(_), Err(hash)) = (self.table.find(key), empty.table.find(key)) {
                 let number = empty.table.add(hash, key, stats);
                 empty.table.text_keys[number] = text_keys;

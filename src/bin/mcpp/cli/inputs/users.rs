@@ -2,7 +2,8 @@
 
 use super::{InputFlags, InputReader};
 use crate::analyze::user_search::UserSearch;
-use crate::cli::{CommandError, usage};
+use crate::cli::{CommandError, print_notice, usage};
+use mcpp::base::text::human::blank_controls;
 use mcpp::read::inputs::Inputs;
 use mcpp::read::{Masking, Period, ReadOptions};
 
@@ -19,5 +20,9 @@ pub(in crate::cli) fn full_name(
     let read = request.without_warnings().reduce(search.clone()).check()?;
     // The command's own read reports what goes wrong.
     _ = read.run(ReadOptions::default(), &InputReader::new()?.stop);
-    search.finish().map_err(usage)
+    let found = search.finish().map_err(usage)?;
+    if let Some(full) = found.as_ref().filter(|full| **full != name.to_lowercase() && !flags.quiet) {
+        print_notice(&blank_controls(&format!("--user {name} means {full}")));
+    }
+    Ok(found)
 }

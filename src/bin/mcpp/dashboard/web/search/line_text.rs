@@ -18,12 +18,12 @@ pub(super) fn record_text(event: &Event<'_>) -> String {
     write_value(batch.value(event.index, Field::DEPLOYMENT), &mut text);
     text.extend([" ", level.map_or("", Level::as_str), " ", &text_of(event)].concat().bytes());
 
+    for (_, name) in PYTHON_LEVELS.iter().filter(|(own, _)| Some(*own) == level) {
+        text.extend(["\n", name].concat().bytes());
+    }
     for field in [Field::MESSAGE, Field::LOGGER, Field::TEMPLATE, Field::TOOL_NAME, Field::TOOL_ERROR] {
         text.push(b'\n');
         write_value(batch.assigned_value(event.index, field), &mut text);
-    }
-    for (_, name) in PYTHON_LEVELS.iter().filter(|(own, _)| Some(*own) == level) {
-        text.extend(["\n", name].concat().bytes());
     }
 
     let mut scratch = Vec::new();

@@ -34,23 +34,48 @@ static HEADER: LazyLock<Regex> = LazyLock::new(|| {
     )
 });
 
-static SEPARATOR: LazyLock<Regex> = LazyLock::new(|| pattern(r#"\\.|[\s\[\](){}",:|=]"#));
+/// A level as a term, or an operator next to the time.
+static TYPED: LazyLock<Regex> = LazyLock::new(|| {
+    pattern(r"\blevel[:<>!]|:[0-9][0-9.,]+Z? (?:OR|AND|NOT) |(?:OR|AND|NOT) [0-9]{2}[0-9:]\S*:")
+});
 
-/// `None` unless the text has a header and words, and no operator.
+static SEPARATOR: LazyLock<Regex> = LazyLock::new(|| pattern(r#"\\u[0-9a-f]{4}|\\.|[\s\[\](){}",:|=]"#));
+
+/// The number of a line's last words that must be found beside its time. Earlier ones may be of a header that an export lacks.
+const LAST_WORDS: usize = 4;
+
+/// `None` unless the text is a JSON record, or has a header that nobody would type.
 pub(super) fn parse(text: &str) -> Option<Clause> {
-    let is_negated = text.split(' ').any(|word| terms::after_negation(word).is_some());
-    if is_negated || terms::has_operator(text) || text.starts_with('"') && text.ends_with('"') {
-        return None;
+    let time = time_condition(text);
+    if let Ok(record) = serde_json::from_str::<serde_json::Map<_, _>>(text)
+        && let Some(message) = ["msg", "message", "event"].iter().find_map(|key| record.get(*key)?.as_str())
+    {
+        return Some(Clause::all(
+            time.into_iter().chain([Clause::Quoted(Phrase::new(message.trim()))]).collect(),
+        ));
     }
 
-    let time = time_condition(text);
     let content = KEY.replace_all(&TIME.replace_all(text, " "), " ").into_owned();
-    let words = SEPARATOR.split(&content).filter(|word| word.contains(char::is_alphanumeric));
-    let words = Vec::from_iter(words.map(word_or_level));
+    let words = Vec::from_iter(SEPARATOR.split(&content).filter(|word| word.contains(char::is_alphanumeric)));
+    let is_full_time = TIME.captures(text).is_some_and(|found| found[0].len() > "12:00:00Z".len());
+    if is_full_time
+        && words.iter().take(LAST_WORDS + 1).any(|word| Level::parse(word.as_bytes()).is_some())
+        && !TYPED.is_match(text)
+        || is_full_time && words.len() > LAST_WORDS && !terms::has_operator(text)
+    {
+        let last = &words[words.len().saturating_sub(LAST_WORDS)..];
+        return Some(Clause::all(
+            time.into_iter().chain(last.iter().map(|word| word_or_level(word))).collect(),
+        ));
+    }
 
-    let has_header =
-        if time.is_some() { !words.is_empty() } else { words.len() > 1 && HEADER.is_match(text) };
-    has_header.then(|| Clause::all(time.into_iter().chain(words).collect()))
+    let is_negated = text.split(' ').any(|word| terms::after_negation(word).is_some());
+    let has_header = words.len() > 1
+        && HEADER.is_match(text)
+        && !is_negated
+        && !terms::has_operator(text)
+        && !text.starts_with('"');
+    has_header.then(|| Clause::all(words.into_iter().map(word_or_level).collect()))
 }
 
 fn condition(text: &str) -> Option<Clause> {

@@ -153,6 +153,7 @@ impl Parser {
             .or_else(|| bare_pattern(word))
             .or_else(with_wildcards)
             .or_else(|| tool_of_server(word))
+            .or_else(|| level_of_header(word))
             .unwrap_or_else(|| Clause::Text(Phrase::new(word)))
     }
 
@@ -255,6 +256,18 @@ fn time_of_line(word: &str, zone: Option<DefaultZone>) -> Option<Clause> {
     Some(Clause::Field(Box::new(FieldTerm {
         name: Field::TIMESTAMP.name().to_owned(),
         condition: compile_condition(&tests.join(" or ")).ok()?.0,
+        reading: quoted(word),
+        written: Phrase::new(word),
+        value: None,
+    })))
+}
+
+/// `ERROR:` and `[warn]` also find the lines of that level, because an export lacks their header.
+fn level_of_header(word: &str) -> Option<Clause> {
+    let name = word.strip_suffix([':', ']'])?.trim_start_matches('[');
+    Some(Clause::Field(Box::new(FieldTerm {
+        name: Field::LEVEL.name().to_owned(),
+        condition: compile_condition(&format!("level == {}", Level::parse(name.as_bytes())?)).ok()?.0,
         reading: quoted(word),
         written: Phrase::new(word),
         value: None,
