@@ -89,8 +89,8 @@ fn every_function_gives_its_value_for_each_window_and_group() {
         due(&*aggregator, &mut total, Some(110)),
         [
             "100 user=a avg=2.3333333333333335 first=4 kinds=2 last=2 max=4 mid=2.0 min=1 n=3 often=[{\"value\":\"y\",\"count\":2}] p90=4 per_s=0.3 sum=7 with=3 window.end=110",
-            "100 user=b kinds=0 n=1 often=[] per_s=0.1 with=0 window.end=110",
-            "100 avg=1.5 first=1.5 kinds=0 last=1.5 max=1.5 mid=1.5 min=1.5 n=1 often=[] p90=1.5 per_s=0.1 sum=1.5 with=1 window.end=110",
+            "100 user=b kinds=0 n=1 per_s=0.1 with=0 window.end=110",
+            "100 avg=1.5 first=1.5 kinds=0 last=1.5 max=1.5 mid=1.5 min=1.5 n=1 p90=1.5 per_s=0.1 sum=1.5 with=1 window.end=110",
         ]
     );
     assert_eq!(due(&*aggregator, &mut total, None).len(), 1);
