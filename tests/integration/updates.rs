@@ -64,9 +64,10 @@ const OF_THE_INSTANCE: [&str; 14] = [
 ];
 
 /// What makes a container a replica of another image.
-const OF_A_REPLICA: [&str; 12] = [
+const OF_A_REPLICA: [&str; 13] = [
     "/Name",
     "/Image",
+    "/ImageManifestDescriptor",
     "/Config/Image",
     "/Config/ExposedPorts/7071~1tcp",
     "/HostConfig/PortBindings/7071~1tcp",
