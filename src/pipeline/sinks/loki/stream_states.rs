@@ -120,8 +120,7 @@ impl StreamStates {
             push.streams.iter().find_map(|stream| states.probe(push, stream, now)).unwrap_or_else(|| {
                 let mut new =
                     Vec::from_iter(push.streams.iter().filter(|stream| !states.known.contains(&stream.key)));
-                let is_at_limit = states.stream_limit_at.is_some_and(|at| now - at < IDLE);
-                if is_at_limit || states.known.len() + new.len() <= FIRST_STREAMS {
+                if states.is_at_stream_limit(now) || states.known.len() + new.len() <= FIRST_STREAMS {
                     new.truncate(1);
                 }
                 new.iter().flat_map(|stream| &stream.entries).map(|entry| entry.index).collect()
@@ -197,9 +196,13 @@ impl StreamStates {
         states.forget_settled(push, &|entry| results[entry.index] != FrameResult::Busy);
     }
 
-    /// Notes that Loki has refused a new stream. It may be any of the push, if Loki has closed that meanwhile.
+    /// Notes that Loki has refused a new stream. It may be any of the push, if Loki has closed that meanwhile. The first refusal
+    /// also puts the other streams in doubt, because an earlier one may have been hidden.
     pub fn record_stream_limit(&self, push: &Push<'_>, now: Nanos) {
         let mut states = self.lock();
+        if !states.is_at_stream_limit(now) {
+            states.known.clear();
+        }
         states.stream_limit_at = Some(now);
         push.streams.iter().for_each(|stream| _ = states.known.remove(&stream.key));
     }
@@ -232,6 +235,10 @@ impl Unconfirmed {
 }
 
 impl States {
+    fn is_at_stream_limit(&self, now: Nanos) -> bool {
+        self.stream_limit_at.is_some_and(|at| now - at < IDLE)
+    }
+
     fn safe_from(&self, stream: &PushStream<'_>, now: Nanos) -> Nanos {
         let accepted = self.accepted.get(&stream.key).and_then(|accepted| accepted.from.time_at(now));
         accepted.unwrap_or(Nanos::MAX).min(now - RECENT)

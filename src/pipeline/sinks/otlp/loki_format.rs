@@ -74,3 +74,21 @@ fn add_attributes(attributes: &[KeyValue], size: &mut EntrySize) {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use opentelemetry_proto::tonic::common::v1::{AnyValue, KeyValueList};
+
+    use super::super::record::{attribute, text};
+    use super::*;
+
+    #[test]
+    fn each_value_of_a_map_counts_against_the_limits() {
+        let values = vec![attribute("a", text("12".to_owned())), attribute("b", text("345".to_owned()))];
+        let map = AnyValue { value: Some(Any::KvlistValue(KeyValueList { values })) };
+        let attributes = vec![attribute("map", map), attribute("c", text("6".to_owned()))];
+
+        let size = LokiFormat.size(&LogRecord { attributes, ..LogRecord::default() }.encode_to_vec());
+        assert_eq!((size.pairs, size.metadata), (3, 6));
+    }
+}

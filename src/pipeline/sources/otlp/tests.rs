@@ -136,6 +136,20 @@ fn resource_is_the_origin_in_later_batches_too() {
 }
 
 #[test]
+fn oversized_resource_keeps_its_records_and_counts_what_it_loses() {
+    let pair = |n: usize| json!({ "key": format!("k{n}"), "value": { "stringValue": "v" } });
+    let resource = json!({ "attributes": Vec::from_iter((0..1030).map(pair)) });
+    let request =
+        json!({ "resourceLogs": [{ "scopeLogs": [{ "logRecords": [{}] }], "resource": resource }] });
+    let lines = from_json(request.to_string().as_bytes(), Signal::Logs).unwrap();
+
+    let batch = &decode([&lines.text[..]])[0];
+    let labels = &batch.origin(&batch.rows[batch.alive().next().unwrap()]).origin.labels;
+    assert_eq!(labels.len(), 1025);
+    assert!(labels.contains(&("mcpp.dropped_attributes".to_owned(), "6".to_owned())), "{labels:?}");
+}
+
+#[test]
 fn errors_name_the_field() {
     let error = |body: &[u8]| from_json(body, Signal::Traces).unwrap_err().to_string();
     assert_eq!(error(b"{\"resourceSpans\":["), "the body is not a complete JSON object");
