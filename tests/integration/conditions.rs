@@ -254,6 +254,7 @@ fn a_value_that_cannot_be_compared_is_reported_and_fails_a_check() {
     for (words, code, said) in [
         (["logs", "-", "--where=ms > 1000"], 0, "1 value of `ms`, as where `ms` is `1,250`"),
         (["logs", "-", "--where=float(ms) / 1000 > 1"], 0, "1 value of `ms`"),
+        (["logs", "-", "--where=ms in [1250, 'none']"], 0, "1 value of `ms`"),
         (["query", "head 9 | where ms > 1000", "-"], 0, "another type: 1"),
         (["query", "stats count(ms > 1000), sum(ms / 2)", "-"], 0, "another type: 2"),
         (["logs", "-", "--fail-on=(ms ?? other) > 1000"], 1, "cannot compare 1 value of `ms`"),

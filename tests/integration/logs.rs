@@ -111,6 +111,26 @@ fn deployments_are_merged_in_time_order_and_tail_matches_the_container_engine() 
 
 #[test]
 #[ignore = "needs docker"]
+fn an_excluded_container_is_left_out_and_a_misspelt_name_is_reported() {
+    let (engine, run) = (services::docker(), services::unique("run"));
+    let [kept, left_out] = ["kept", "other"].map(|name| start(&engine, &run, name, &format!("echo {name}")));
+    kept.wait();
+    left_out.wait();
+    let selected = format!("{RUN}={run}");
+    let excluding = |name: &str| {
+        logs(&engine, &["--all", "--label", &selected, "--format=raw", "--exclude-container", name]).output()
+    };
+
+    let exact = excluding(left_out.name()).assert_code(0);
+    assert_eq!(exact.text(), "kept\n");
+    assert!(!exact.stderr.contains("nothing is excluded"), "{}", exact.stderr);
+    let misspelt =
+        excluding("otehr").assert_stderr_contains("nothing is excluded by --exclude-container otehr");
+    assert_eq!(misspelt.text().lines().count(), 2);
+}
+
+#[test]
+#[ignore = "needs docker"]
 fn lines_of_a_sparse_stream_keep_the_container_engine_order() {
     let engine = services::docker();
     let script = "i=1; while [ $i -le 15 ]; do echo out $i; [ $i = 3 ] && echo ERROR boom >&2; sleep 0.1; i=$((i+1)); done";

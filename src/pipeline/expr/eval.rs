@@ -277,7 +277,7 @@ fn eval_comparison<S>(value: Value<'_>, compare: &Comparison<S>, scratch: &mut E
         return Some(satisfies(compare.op, order));
     }
 
-    let mut is_comparable = false;
+    let (mut is_comparable, mut may_be_number) = (false, false);
     for literal in &compare.literals {
         match (order(value, &literal.value), &literal.value) {
             (Some(Ordering::Equal), _) => return Some(!compare.op.is_negative()),
@@ -288,10 +288,11 @@ fn eval_comparison<S>(value: Value<'_>, compare: &Comparison<S>, scratch: &mut E
                     _ => true,
                 }
             }
-            (order, _) => is_comparable |= order.is_some(),
+            (Some(_), _) => is_comparable = true,
+            (None, _) => may_be_number = matches!(value, Value::Text([b'0'..=b'9', ..])),
         }
     }
-    is_comparable.then_some(compare.op.is_negative())
+    (is_comparable && !may_be_number).then_some(compare.op.is_negative())
 }
 
 /// The subject of a comparison that uses a name of the JSON output, whose milliseconds also compare with a duration.

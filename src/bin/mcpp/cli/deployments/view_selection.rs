@@ -21,7 +21,15 @@ pub(in crate::cli) struct ViewSelection {
 
 /// Adds the names of `--exclude-container`, which all engines share.
 pub(in crate::cli) fn with_exclusions(mut selection: Selection, engines: &[ListedEngine]) -> Selection {
-    selection.exclude.extend(engines.first().into_iter().flat_map(|engine| engine.choice.excluded.clone()));
+    let all = all_containers(engines);
+    for name in engines.first().into_iter().flat_map(|engine| &engine.choice.excluded) {
+        let alone = Selection { exclude: vec![name.clone()], ..Selection::default() }.to_matcher();
+        let always = Selection::default().to_matcher();
+        if !all.is_empty() && all.iter().all(|one| alone.excludes(one) == always.excludes(one)) {
+            print_notice(&format!("nothing is excluded by --exclude-container {}", shell_word(name.clone())));
+        }
+        selection.exclude.push(name.clone());
+    }
     selection
 }
 
