@@ -37,7 +37,7 @@ pub use crate::base::lexer::{escape, level};
 pub use batch::{Batch, EventKey, RecordField, Row};
 pub use batch_counts::BatchCounts;
 pub use demand::FieldDemand;
-pub use error_class::ErrorClass;
+pub use error_class::{ErrorClass, Fault};
 pub use field::{Field, FieldType};
 pub use file_lead::FileLead;
 pub use file_offset::FileOffset;

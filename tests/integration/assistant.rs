@@ -53,7 +53,7 @@ impl Client {
     }
 
     /// Returns mcpp's words, and the data.
-    fn call(&mut self, tool: &str, arguments: Value) -> (String, String) {
+    pub fn call(&mut self, tool: &str, arguments: Value) -> (String, String) {
         let result = self.ask("tools/call", json!({ "name": tool, "arguments": arguments }));
         assert_eq!(result["isError"], false, "{result}");
         let text = |at: usize| result["content"][at]["text"].as_str().unwrap_or_default().to_owned();

@@ -12,7 +12,7 @@ use crate::harness::tmux::Tmux;
 use crate::harness::web::Dashboard;
 use crate::harness::{mcpp, test_dir, wait_for, wait_until, write_file};
 
-const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/integration/causes");
+pub const PROGRAMS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/integration/causes");
 
 /// A broken tool, what its clients are told, and what its server logs besides.
 type Fault = (&'static str, &'static str, Option<&'static str>);
@@ -35,7 +35,7 @@ const OF_TYPESCRIPT: [Fault; 6] = [
 ];
 
 /// Starts a server behind a proxy, and returns it with its URL once it answers.
-fn start(builder: ContainerBuilder, bundle: &Path, command: &str) -> (Container, String) {
+pub fn start(builder: ContainerBuilder, bundle: &Path, command: &str) -> (Container, String) {
     let port = port();
     let proxy = "/mcpp/mcpp proxy --errors --listen 0.0.0.0:18000 --upstream http://127.0.0.1:8000 --";
     let container = builder
@@ -52,7 +52,7 @@ fn start(builder: ContainerBuilder, bundle: &Path, command: &str) -> (Container,
 }
 
 /// Mounts this machine's Node.js with its libraries, and the peers' packages.
-fn with_node(mut builder: ContainerBuilder) -> (ContainerBuilder, String) {
+pub fn with_node(mut builder: ContainerBuilder) -> (ContainerBuilder, String) {
     let node = std::fs::canonicalize(format!("{}/node", peers::INSTALLED)).unwrap();
     let libraries = succeed(Command::new("ldd").arg(&node));
     let mut loader = String::new();
@@ -77,7 +77,7 @@ fn faults_of_view(text: &str, faults: &[Fault], counted: &dyn Fn(&str) -> String
         let expected = [Some(counted(tool)), Some((*said).to_owned()), logged.map(str::to_owned)];
         wrong.extend(expected.into_iter().flatten().filter(|part| !text.contains(part)));
     }
-    wrong.extend(text.contains("successes: NOISE").then(|| "noise is named".to_owned()));
+    wrong.extend(text.contains("these calls: NOISE").then(|| "noise is named".to_owned()));
     wrong
 }
 
@@ -245,7 +245,7 @@ fn a_start_that_hangs_or_ends_with_a_hint_is_explained() {
 fn status_shows_a_tool_that_returns_only_error_texts() {
     let line = r#"echo '{"level":"info","logger":"mcpp.proxy","message":"tool call finished","mcpp.call":"5f2c9a1e-'$n$m'","mcp.method.name":"tools/call","gen_ai.tool.name":"fetch","duration_ms":4,"mcpp.result.error_mark":true}'"#;
     let server = server_with_relay(&format!("for m in 1 2; do {line}; done"));
-    wait_for_status(&server, &["fetch returns only error texts, 12 since"]);
+    wait_for_status(&server, &["fetch fails, 12 of 12 since"]);
 }
 
 #[test]

@@ -615,13 +615,44 @@ fn a_balancer_fails_a_call_that_its_client_cancels_or_leaves() {
         BTreeSet::from_iter(calls.map(|event| format!("{} {}", event["tool"], event["tool_error"])))
     };
     wait_until("both calls", || calls().len() == 2);
-    assert_eq!(Vec::from_iter(calls()), [r#""ship" "lost""#, r#""who" "cancelled""#]);
+    assert_eq!(Vec::from_iter(calls()), [r#""ship" "cancelled""#, r#""who" "cancelled""#]);
     let report = run(&site, "analyze SITE --format json").json_document();
     let requests = report["requests"].as_array().unwrap().iter();
     let requests = Vec::from_iter(
         requests.map(|row| format!("{} {} {}", row["method"], row["requests"], row["errors"])),
     );
     assert_eq!(requests, [r#""initialize" 1 0"#]);
+}
+
+#[test]
+#[ignore = "needs docker, python"]
+fn a_task_stays_with_its_replica_and_gives_its_call_the_outcome() {
+    let site = Site::replicas(docker());
+    deploy(&site, "--instances 3 --env TASKS=1");
+    let client = Session { port: site.port.clone(), id: String::new() };
+    let ask = |method: &str, params: Value| {
+        let response = client.send("POST", &json!({ "id": 1, "method": method, "params": params })).unwrap();
+        serde_json::from_str::<Value>(response.rsplit('\n').next().unwrap()).unwrap()["result"].take()
+    };
+
+    for tool in ["works", "fails", "stopped", "forgotten", "open"].repeat(4) {
+        let task = json!({ "taskId": ask("tools/call", json!({ "name": tool }))["taskId"] });
+        assert_eq!(ask("tasks/get", task.clone())["status"], "working", "{tool}");
+        match tool {
+            "open" => {}
+            "stopped" => drop(ask("tasks/cancel", task)),
+            // Only the first answer about its end counts.
+            _ => (0..2).for_each(|_| drop(ask("tasks/get", task.clone()))),
+        }
+    }
+
+    let calls = || {
+        let events = run(&site, "logs SITE --format json").json().into_iter();
+        let calls = events.filter(|event| event["tool_call"] == true);
+        Vec::from_iter(calls.map(|call| format!("{} {}", call["tool"], call["tool_error"]).replace('"', "")))
+    };
+    wait_until("the calls", || calls().len() >= 16);
+    assert_eq!(calls(), ["works null", "fails tool", "stopped cancelled", "forgotten lost"].repeat(4));
 }
 
 #[test]

@@ -99,6 +99,7 @@ mod notify_incidents;
 mod operations;
 mod otlp;
 mod otlp_source;
+mod outcomes;
 mod overlap;
 mod packaging;
 mod paging;

@@ -4,6 +4,8 @@ FAULT is one of: exit, hang, later (it hangs if /data/hang exists), health (GET 
 tool fails), no-ship (it is removed), discover (the server offers another protocol version), late (it closes
 connections until a request names its port inside the container), crash (at the first call), published (it answers 500
 to a request that names another port), host (it answers 421 to one that names another port of localhost).
+
+With TASKS, it needs no session, and each call becomes a task that ends at its second poll, as the tool's name says.
 """
 
 import fcntl
@@ -22,6 +24,25 @@ FAULT = os.environ.get("FAULT")
 TOOLS = ["who"] if FAULT == "no-ship" else ["who", "ship"]
 SESSIONS = set()
 STARTED = threading.Event()
+TASKS = {}
+
+
+def task_outcome(method, params):
+    if method == "tools/call":
+        name = uuid.uuid4().hex
+        TASKS[name] = {"tool": params["name"], "polls": 0}
+        return {"result": {"resultType": "task", "taskId": name, "status": "working"}}
+
+    task = TASKS.get(params["taskId"])
+    if not task or (task["tool"] == "forgotten" and task["polls"]):
+        return {"error": {"code": -32602, "message": "Task not found"}}
+    if method == "tasks/cancel":
+        return {"result": {}}
+    task["polls"] += 1
+    if task["polls"] == 1:
+        return {"result": {"taskId": params["taskId"], "status": "working"}}
+    result = {"content": [{"type": "text", "text": "it has ended"}], "isError": task["tool"] == "fails"}
+    return {"result": {"taskId": params["taskId"], "status": "completed", "result": result}}
 
 
 def outcome(request):
@@ -74,6 +95,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
             self.answer(421 if FAULT == "host" else 500)
             return
         if FAULT == "late" and not STARTED.is_set():
+            return
+        if "TASKS" in os.environ and request["method"] in ("tools/call", "tasks/get", "tasks/cancel"):
+            self.answer(200, {"jsonrpc": "2.0", "id": request["id"], **task_outcome(request["method"], request["params"])})
             return
         session = self.headers["Mcp-Session-Id"]
         if request["method"] == "initialize":

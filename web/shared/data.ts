@@ -5,6 +5,8 @@ import { nameLogged } from "./names";
 export interface Subject {
   server: string;
   tool?: string;
+  /** In place of `tool`, for errors that several tools share. */
+  tools?: string[];
 }
 
 /** An absent value is unknown. */
@@ -128,6 +130,8 @@ export const inLoop = ({ deployment, timestamp }: Exit, loop: Report["crash_loop
   deployment === loop.deployment && timestamp >= loop.first && timestamp <= loop.last;
 
 export const subjectKey = ({ server, tool }: Subject) => JSON.stringify([server, tool]);
+export const subjectKeys = (group: ErrorGroup) =>
+  (group.tools ?? [group.tool]).map((tool) => JSON.stringify([group.server, tool]));
 export const groupKey = (group: ErrorGroup) => JSON.stringify([group.server, group.tool, group.pattern, group.frame]);
 
 /** Joins the report's rows with their series. */

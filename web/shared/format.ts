@@ -12,7 +12,10 @@ const short = (value: number) => String(Number(value.toFixed(value >= 9.95 ? 0 :
 
 export const count = (value?: number) => (value === undefined ? UNKNOWN : grouped.format(value));
 export const plural = (value: number, noun: string) => `${count(value)} ${noun}${value === 1 ? "" : "s"}`;
-export const subject = ({ server, tool }: Subject) => shortName(server) + (tool === undefined ? "" : `/${tool}`);
+export function subject({ server, tool, tools }: Subject): string {
+  const name = tools ? `${tools.length} tools` : tool;
+  return shortName(server) + (name === undefined ? "" : `/${name}`);
+}
 
 export function bytes(size?: number): string {
   if (size === undefined) return UNKNOWN;

@@ -1,6 +1,6 @@
 // The text search. It narrows the sections below its field, and changes no figure of a row.
 
-import { type Change, type Exit, inLoop, subjectKey } from "./data";
+import { type Change, type Exit, inLoop, subjectKey, subjectKeys } from "./data";
 import * as format from "./format";
 import type { Selection } from "./selection";
 
@@ -15,9 +15,11 @@ export function search(selection: Selection, text: string) {
   };
   const event = (kind: string, row: Omit<Exit & Change, "timestamp" | "crash">) =>
     matches(kind, row.server, row.deployment, row.cause, row.image, row.image_before);
-  const groups = selection.groups.filter((row) => matches(format.subject(row), row.pattern, row.example, row.frame));
+  const groups = selection.groups.filter((row) =>
+    matches(format.subject(row), row.pattern, row.example, row.frame, row.tools?.join(" ")),
+  );
   const loops = selection.loops.filter((loop) => event("loop crashes", loop));
-  const failing = new Set(groups.map(subjectKey));
+  const failing = new Set(groups.flatMap(subjectKeys));
   return {
     ...selection,
     query,

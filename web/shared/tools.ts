@@ -1,6 +1,6 @@
 // The table of tools.
 
-import { type Figures, type Group, subjectKey, type Tool } from "./data";
+import { type Figures, type Group, subjectKey, subjectKeys, type Tool } from "./data";
 import { button, byId, el, empty, fill, heading, paged } from "./dom";
 import * as format from "./format";
 import { shortName } from "./names";
@@ -50,11 +50,7 @@ function header(key: Key, title: string, order: Order, choose: (order: Order) =>
 function describeFailures({ last_error, logged, past_proxy }: Tool, commonest = ""): string[] {
   // The commonest error may be the logged line itself.
   const lines = [logged ? (last_error ?? commonest) : commonest];
-  if (logged) {
-    const failures = `${format.count(logged.in_failures)} of ${format.plural(logged.failures, "failure")}`;
-    const successes = `${format.count(logged.in_successes)} of ${format.count(logged.successes)} successes`;
-    lines.push(`Logged in ${failures} and ${successes}: ${logged.text}`);
-  }
+  if (logged) lines.push(`Logged during these calls: ${logged.text}`);
   if (past_proxy) lines.push(`${format.plural(past_proxy, "failure")} of clients that go past the proxy`);
   return lines;
 }
@@ -78,7 +74,9 @@ export function showTools(
     return;
   }
   // The groups are sorted by count, and the last entry for a key wins.
-  const commonest = new Map(groups.map((group) => [subjectKey(group), group.pattern] as const).reverse());
+  const commonest = new Map(
+    groups.flatMap((group) => subjectKeys(group).map((key) => [key, group.pattern] as const)).reverse(),
+  );
   const row = (tool: Tool) => {
     const text = tool.tool ?? format.UNKNOWN;
     const label = hrefOf ? Object.assign(el("a", "", text), { href: hrefOf(tool) }) : text;

@@ -1,7 +1,7 @@
 //! The classes of failed tool calls, and the phrases and codes that indicate them.
 //!
-//! A failure is the caller's fault only if the protocol's code or an SDK's check of the request says so. Any other
-//! failure counts against the server, whatever its words.
+//! A class blames the caller only if the protocol's code or an SDK's check of the request says so. `mcp/calls/outcome.rs` decides
+//! the [`Fault`] of the others.
 
 use std::sync::LazyLock;
 
@@ -26,8 +26,30 @@ pub enum ErrorClass {
     Timeout,
     /// The container ended before the call did.
     Lost,
-    /// The client cancelled the call, usually because its timeout expired.
+    /// The client cancelled the call, or left.
     Cancelled,
+}
+
+/// The side that has caused a failure.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, strum::IntoStaticStr)]
+#[strum(serialize_all = "snake_case")]
+pub enum Fault {
+    /// The client or its user.
+    Caller,
+    /// The server.
+    Server,
+}
+
+impl Fault {
+    /// The value of `tool.fault`.
+    pub fn as_str(self) -> &'static str {
+        self.into()
+    }
+
+    /// Parses that value.
+    pub fn parse(word: &[u8]) -> Option<Fault> {
+        [Fault::Caller, Fault::Server].into_iter().find(|fault| fault.as_str().as_bytes() == word)
+    }
 }
 
 impl ErrorClass {
@@ -246,10 +268,19 @@ pub fn missing_name(text: &[u8]) -> Option<&[u8]> {
     Some(found.get(1).or(found.get(2))?.as_bytes())
 }
 
+const MISSING: &str = "not found|no such file|does not exist";
+
+/// Whether a record has words with which its error may be [about the input](is_about_input). This is quicker than finding its error.
+pub fn may_miss_an_item(record: &[u8]) -> bool {
+    static SEARCH: LazyLock<regex::bytes::Regex> = LazyLock::new(|| {
+        regex::bytes::Regex::new(&format!("(?i-u){MISSING}")).expect("the pattern is valid")
+    });
+    SEARCH.is_match(record)
+}
+
 /// Whether an error is about the caller's input: it quotes an argument or says that something does not exist, and names
 /// nothing that only the server's operator can mend.
 pub fn is_about_input(text: &[u8], quotes_argument: bool) -> bool {
-    const MISSING: &str = "not found|no such file|does not exist";
     const OWN_FAULTS: &str = "server error|internal error|bad gateway|unavailable|connect|econn|unreachable|unauthori|rate limit|\
         too many|certificate|database |command not|module|no such host|session not|method not|spawn ";
 

@@ -77,8 +77,8 @@ enum FieldLookup {
 }
 
 /// The fields of `extract` that an export has under another name.
-const EXPORTED_TOOL_FIELDS: [Field; 4] =
-    [Field::TOOL_NAME, Field::TOOL_CALL, Field::TOOL_ERROR, Field::TOOL_DURATION];
+pub const EXPORTED_TOOL_FIELDS: [Field; 5] =
+    [Field::TOOL_NAME, Field::TOOL_CALL, Field::TOOL_ERROR, Field::TOOL_FAULT, Field::TOOL_DURATION];
 
 /// The tool field that an export has under `key`.
 pub fn exported_as(key: &str) -> Option<Field> {
@@ -289,8 +289,9 @@ known! {
     TOOL_NAME "tool.name" Text "tool" "mcp.tool.name" "gen_ai.tool.name" "extract" "The tool that the event is about.";
     TOOL_CALL "tool.call" Bool "tool_call" "mcp.tool.call" "mcp.tool.call" "extract" "true on exactly one event per tool call.";
     TOOL_ERROR "tool.error" Text "tool_error" "mcp.tool.error" "error.type" "extract" "Error kind, set on one event per failed call: tool, protocol, invalid_params, unknown_tool, timeout, lost or cancelled.";
+    TOOL_FAULT "tool.fault" Text "tool_fault" "mcp.tool.fault" "mcp.tool.fault" "extract" "The side that has caused the failure, set with `tool.error`: caller or server.";
     TOOL_DURATION "tool.duration" Duration "tool_duration_ms" "event.duration" "mcp.tool.duration" "extract" "Duration of the call, set on one event per measured call.";
-    TOOL_END "tool.end" Text "" "" "" "extract" "Outcome of the call that this event ends: ok, or a `tool.error` value.";
+    TOOL_END "tool.end" Text "" "" "" "extract" "Outcome of the call that this event ends: ok, unknown, or a `tool.error` value.";
     TOOL_ERROR_TEXT "tool.error_text" Text "" "" "" "extract" "The text that the `{error}` of one of your rules has matched.";
     EVENT_KIND "event.kind" Text "event.kind" "event.kind" "event.kind" "extract" "Kind of a synthetic event (one without a log line), such as `tool_call`.";
     LOGGER "logger" Text "logger" "log.logger" "scope.name" "parse" "Name of the logger, target or module that wrote the record.";

@@ -124,6 +124,8 @@ pub struct CallInFlight {
 pub const ABOUT_INPUT: &str = "mcpp.about_input";
 /// Marks one about a result without `isError` that reports an error in its own words.
 pub const ERROR_MARK: &str = "mcpp.result.error_mark";
+/// Marks one about a failure that has no text, although the relay would have logged it.
+pub const NO_ERROR_TEXT: &str = "mcpp.no_error_text";
 /// Marks one about an answer that violates the protocol or its tool's output schema.
 pub const VIOLATION: &str = "mcpp.violation";
 /// Marks such a line if one of the official clients may accept the answer.

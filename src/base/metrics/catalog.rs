@@ -150,6 +150,11 @@ pub const TOOLS: &[MetricInfo] = &[
     counter("mcp_tool_calls_total", TOOL, "Number of tool calls."),
     counter("mcp_tool_errors_total", TOOL, "Number of failed tool calls.")
         .alert("rate above 10 % of the rate of mcp_tool_calls_total"),
+    counter(
+        "mcp_tool_caller_errors_total",
+        TOOL,
+        "Number of failed tool calls that their callers have caused.",
+    ),
     histogram("mcp_tool_duration_seconds", TOOL, "Duration of tool calls."),
     gauge("mcp_tool_calls_in_flight", TOOL, "Tool calls that have started but not finished."),
     gauge(

@@ -34,7 +34,7 @@ mod sanitize;
 mod short_names;
 pub mod table;
 
-pub use call_line::{CallLine, http_status, result_text};
+pub use call_line::{CallLine, NO_TEXT, describe_class, http_status, result_text};
 pub use printer::{DisplayZone, Printer};
 pub use quantities::{BARS, UNKNOWN, bytes, duration, percent, time_span};
 pub use sanitize::{blank_controls, clean};

@@ -1,7 +1,7 @@
 //! Encodes an event as one line of JSON. This is the export format of `mcpp logs` and of every sink that writes JSON.
 //!
 //! * Key order:
-//!   `timestamp level message deployment template container stream tool tool_call tool_error tool_duration_ms event.kind cut`,
+//!   `timestamp level message deployment template container stream tool tool_call tool_error tool_fault tool_duration_ms event.kind cut`,
 //!   `logger`, fields set by stages, the record's own fields, `raw_base64`, `id`.
 //! * Missing values are omitted, never `null`. `message` is always present and a string.
 //! * Keys are unique. If a record has duplicate keys, the last one wins. A record key that collides with one of mcpp's
@@ -41,7 +41,7 @@ use key_collisions::{KeyCollisions, UnescapedKeys};
 
 /// Keys reserved for mcpp, even if an event lacks them. A consumer of `tool_call` or `level` must never get a record's
 /// unrelated field of that name.
-pub const RESERVED: [&str; 15] = [
+pub const RESERVED: [&str; 16] = [
     "timestamp",
     "level",
     "message",
@@ -52,6 +52,7 @@ pub const RESERVED: [&str; 15] = [
     "tool",
     "tool_call",
     "tool_error",
+    "tool_fault",
     "tool_duration_ms",
     "event.kind",
     "cut",
@@ -60,8 +61,14 @@ pub const RESERVED: [&str; 15] = [
 ];
 
 /// Columns with a fixed position, in order.
-const LEADING_COLUMNS: [Field; 5] =
-    [Field::TOOL_NAME, Field::TOOL_CALL, Field::TOOL_ERROR, Field::TOOL_DURATION, Field::EVENT_KIND];
+const LEADING_COLUMNS: [Field; 6] = [
+    Field::TOOL_NAME,
+    Field::TOOL_CALL,
+    Field::TOOL_ERROR,
+    Field::TOOL_FAULT,
+    Field::TOOL_DURATION,
+    Field::EVENT_KIND,
+];
 
 thread_local! {
     static ENCODER: RefCell<Encoder> = RefCell::default();

@@ -8,10 +8,13 @@ use crate::base::lexer::{literals, pattern};
 use crate::base::recent_results::RecentResults;
 use crate::base::sorting::SharedSort as _;
 
-/// Whether a cause is only the class of a failure without a text: `lost`, `protocol (HTTP 500)`.
+/// Whether a cause is only the class of a failure without a text: `lost`, `protocol (HTTP 500)`, `tool (no text)`.
 pub fn is_class(text: &str) -> bool {
-    ErrorClass::parse(literals::split_once(text, " (HTTP ").map_or(text, |(class, _)| class).as_bytes())
-        .is_some()
+    let class = match literals::split_once(text, " (") {
+        Some((class, rest)) if rest.starts_with("HTTP ") || rest.starts_with("no ") => class,
+        _ => text,
+    };
+    ErrorClass::parse(class.as_bytes()).is_some()
 }
 
 /// Whether a cause is the class of a failure that has no answer, and so no words.

@@ -32,7 +32,7 @@ pub const INITIALIZED: &str = "notifications/initialized";
 pub const WORK_METHODS: [&str; 3] = ["tools/call", "resources/read", "prompts/get"];
 
 /// The requests of a client that MCP defines, besides `tools/call`. Any other counts as [`OTHER`].
-const METHODS: [&str; 20] = [
+const METHODS: [&str; 21] = [
     INITIALIZED,
     "initialize",
     "ping",
@@ -48,6 +48,7 @@ const METHODS: [&str; 20] = [
     "completion/complete",
     "logging/setLevel",
     "subscriptions/listen",
+    "events/stream",
     "tasks/get",
     "tasks/list",
     "tasks/result",

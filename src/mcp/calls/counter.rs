@@ -1,10 +1,12 @@
 //! The reducer that turns events into [`LogCounts`].
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 
-use memchr::memmem::Finder;
 use rustc_hash::FxHashMap;
 
+use super::access_log::{AccessCounts, PostRequest};
+use super::call_details::Users;
 use super::causes::{cause_key, is_class};
 use super::conversation::{Conversation, for_each_relay_line};
 use super::counts::{
@@ -16,9 +18,12 @@ use super::failure_evidence::for_each_entry;
 use super::log_counts::LogCounts;
 use super::periods::{COARSE_STEP, WEEK, window_end};
 use super::refused_clients::RefusedClients;
-use super::tool_events::for_each_tool_event;
+use super::tally::CallTally;
+use super::tool_events::ToolEvent;
+use crate::base::event::field::USER_ID;
 use crate::base::event::reducer::Reducer;
 use crate::base::event::time::MAX_MTIME_LAG;
+use crate::base::event::tool_calls::TOLERATED;
 use crate::base::event::{
     Batch, DAY, ErrorClass, Event, Field, HOUR, Level, NO_TIME, Nanos, OutputStream, Row, RowFlags, SECOND,
     ServerId, Signals, Value,
@@ -42,7 +47,6 @@ pub struct ActivityCounter {
     horizon: Option<Nanos>,
     end: Nanos,
     team_field: String,
-    post: Finder<'static>,
 }
 
 /// A live row with its time and the end of its window.
@@ -61,13 +65,7 @@ impl ActivityCounter {
     /// windows. A recording has no horizon.
     pub fn new(step: Nanos, horizon: Option<Nanos>, team_label: &str) -> ActivityCounter {
         let horizon = horizon.map(|horizon| horizon + 2 * COARSE_STEP);
-        ActivityCounter {
-            step,
-            horizon,
-            end: Nanos::MAX,
-            team_field: format!("labels.{team_label}"),
-            post: Finder::new(b"POST /"),
-        }
+        ActivityCounter { step, horizon, end: Nanos::MAX, team_field: format!("labels.{team_label}") }
     }
 
     /// Omits the records that the container engine has received from `end` on.
@@ -83,8 +81,7 @@ impl ActivityCounter {
     /// Counts a batch, and returns its rows, sorted by origin and window.
     pub fn count(&self, delta: &mut LogCounts, batch: &Batch) -> Vec<TimedRow> {
         let mut rows = self.timed_rows(batch, &mut delta.untimed);
-        let mut tools = count_tools(batch, &rows);
-        add_logged_causes(&mut tools, batch, &rows);
+        self.add_tools(delta, batch, &rows);
         let mut conversations = conversations(batch, &rows);
         let origin = |row: &TimedRow| batch.rows[row.index].origin;
         rows.sort_by_key(|row| (origin(row), row.end));
@@ -92,16 +89,12 @@ impl ActivityCounter {
             let emitter = self.emitter(batch, rows[0].index);
             let mut refused = RefusedClients::default();
             for window in rows.chunk_by(|a, b| a.end == b.end) {
-                let (end, records) = (window[0].end, window.len() as u64);
-                let requests = self.count_requests(batch, window, &mut refused);
-                delta.traffic.add(end, emitter.clone(), Traffic { records, requests });
+                let end = window[0].end;
+                delta.traffic.add(end, emitter.clone(), count_traffic(batch, window, &mut refused));
                 if let Some(mut own) = conversations.remove(&(origin(&window[0]), end)) {
                     // No rule or view needs these.
                     (own.counts.requests, own.counts.results) = Default::default();
                     delta.conversations.add(end, emitter.clone(), own);
-                }
-                for (tool, counts) in tools.remove(&(origin(&window[0]), end)).unwrap_or_default() {
-                    delta.tools.add(end, (emitter.clone(), label_text(Value::Text(&tool))), counts);
                 }
             }
             let state = LogState { error_lines: error_lines(batch, rows), refused, ..LogState::default() };
@@ -144,27 +137,35 @@ impl ActivityCounter {
         Emitter { service: Service::new(deployment.clone(), &template, &team), deployment }
     }
 
-    /// Follows the requests and the warnings of a window, and returns the number of tool calls that its access log implies.
-    fn count_requests(&self, batch: &Batch, window: &[TimedRow], refused: &mut RefusedClients) -> i64 {
-        let mut calls = 0;
-        for &TimedRow { index, time, .. } in window {
-            if batch.rows[index].level >= Some(Level::Warn) {
-                refused.add_warning(&Event { batch, index }, time);
+    /// Adds the counts of each tool in each window. `rows` are in their original order.
+    fn add_tools(&self, delta: &mut LogCounts, batch: &Batch, rows: &[TimedRow]) {
+        let timed = |index: usize| rows.binary_search_by_key(&index, |row| row.index).ok().map(|at| rows[at]);
+        let (mut tally, mut windows, mut groups) = (CallTally::default(), Vec::new(), FxHashMap::default());
+        let mut group_of = |row: TimedRow| {
+            *groups.entry((batch.rows[row.index].origin, row.end)).or_insert_with(|| {
+                windows.push((row.end, self.emitter(batch, row.index)));
+                windows.len() - 1
+            })
+        };
+        tally.count(
+            batch,
+            |event| timed(event.index).map(&mut group_of),
+            |row, event| add_call(&mut row.value, batch, event, timed(event.index).map_or(0, |row| row.time)),
+        );
+        for row in rows {
+            if let Some((tool, reason)) = logged_cause(batch, row.index) {
+                add_logged_cause(tally.entry(group_of(*row), tool), reason, row.time);
             }
-
-            let line = batch.text.stored(batch.rows[index].raw);
-            let Some((head, request)) = self.post.find(line).map(|at| line.split_at(at)) else { continue };
-            let is_status = |word: &&[u8]| word.len() == 3 && word.iter().all(u8::is_ascii_digit);
-            let Some(status) = request.split(|byte| *byte == b' ').take(4).find(is_status) else { continue };
-            refused.add_request(head, status, time);
-            // An MCP handshake has one request with status 202, and two with 200 that are no tool calls.
-            calls += match status {
-                b"200" => 1,
-                b"202" => -2,
-                _ => 0,
-            };
         }
-        calls
+
+        for row in tally.rows_mut() {
+            let (end, emitter) = windows[row.group].clone();
+            delta.tools.add(
+                end,
+                (emitter, label_text(Value::Text(&row.tool))),
+                std::mem::take(&mut row.value),
+            );
+        }
     }
 
     /// Adds the calls and the lines that may explain their failures.
@@ -191,44 +192,55 @@ impl ActivityCounter {
     }
 }
 
-/// The counts by origin and window end, then by tool name.
-type BatchTools = FxHashMap<(u16, Nanos), FxHashMap<Vec<u8>, ToolCounts>>;
-
-/// `rows` are in their original order.
-fn count_tools(batch: &Batch, rows: &[TimedRow]) -> BatchTools {
-    let (mut all, mut scratch) = (BatchTools::default(), Vec::new());
-    for_each_tool_event(batch, |event| {
-        let Ok(at) = rows.binary_search_by_key(&event.index, |row| row.index) else { return };
-        let TimedRow { index, time, end } = rows[at];
-        let tools = all.entry((batch.rows[index].origin, end)).or_default();
-        let counts = tools.entry(event.tool(batch, &mut scratch).to_vec()).or_default();
-        let own = ToolCounts::of_event(&event, time);
-        counts.append(&own);
-        event.duration.into_iter().for_each(|duration| counts.durations.add(duration));
-
-        let reason = if own.failures > 0 {
-            CallLine::from_event(&Event { batch, index }).reason
-        } else {
-            String::new()
-        };
-        counts.details.add(&event, &reason, |key| {
-            batch.own_value(&batch.rows[index], key.as_bytes()) != Value::Missing
-        });
-        if own.failures > 0 {
-            if !reason.is_empty() {
-                add_cause(
-                    &mut counts.causes,
-                    cause_key(&reason),
-                    Occurrences { count: 1, latest: (time, reason) },
-                );
-            }
-        } else if own.rejected > 0 && counts.last_rejection.is_none() {
-            let reason = CallLine::from_event(&Event { batch, index }).reason;
-            counts.last_rejection =
-                (!reason.is_empty() && !is_class(&reason)).then(|| Box::new((time, reason)));
+/// Follows the requests and the warnings of a window.
+fn count_traffic(batch: &Batch, window: &[TimedRow], refused: &mut RefusedClients) -> Traffic {
+    let origin = &batch.partition.origin;
+    let has_relay = origin.observed.has_proxy || origin.has_call_lines.load(Ordering::Relaxed);
+    let mut traffic = Traffic { records: window.len() as u64, ..Traffic::default() };
+    for &TimedRow { index, time, .. } in window {
+        if batch.rows[index].level >= Some(Level::Warn) {
+            refused.add_warning(&Event { batch, index }, time);
         }
-    });
-    all
+
+        let Some(request) = PostRequest::parse(batch.text.stored(batch.rows[index].raw)) else { continue };
+        refused.add_request(request.head, request.status, time);
+        // An MCP handshake has one request with status 202, and two with 200 that are no tool calls.
+        traffic.requests += match request.status {
+            200 => 1,
+            202 => -2,
+            _ => 0,
+        };
+        if !has_relay {
+            traffic.access.merge(AccessCounts::of(request, time));
+        }
+    }
+    traffic
+}
+
+/// Counts an event with the text of its error.
+fn add_call(counts: &mut ToolCounts, batch: &Batch, event: &ToolEvent, time: Nanos) {
+    let mut own = ToolCounts::of_event(event, time);
+    let reason = || CallLine::from_event(&Event { batch, index: event.index }).reason;
+    if own.failures > 0 {
+        let member = |key: &str| batch.own_value(&batch.rows[event.index], key.as_bytes());
+        own.details.tolerated = u64::from(member(TOLERATED) != Value::Missing);
+        if let Value::Text(user) | Value::Escaped(user) = member(USER_ID) {
+            own.details.users = Users::named(user);
+        }
+        let reason = reason();
+        if !reason.is_empty() {
+            add_cause(
+                &mut counts.causes,
+                cause_key(&reason),
+                Occurrences { count: 1, latest: (time, reason) },
+            );
+        }
+    } else if own.rejected > 0 && counts.last_rejection.is_none() {
+        let reason = reason();
+        counts.last_rejection = (!reason.is_empty() && !is_class(&reason)).then(|| Box::new((time, reason)));
+    }
+    counts.append(&own);
+    event.duration.into_iter().for_each(|duration| counts.durations.add(duration));
 }
 
 /// The facts in a relay's lines, by origin and window end. `rows` are in their original order.
@@ -242,39 +254,33 @@ fn conversations(batch: &Batch, rows: &[TimedRow]) -> FxHashMap<(u16, Nanos), Co
     all
 }
 
-/// Adds the texts of the warnings and errors that name a tool and count nothing, as a server's own lines beside a relay's.
-fn add_logged_causes(all: &mut BatchTools, batch: &Batch, rows: &[TimedRow]) {
-    for &TimedRow { index, time, end } in rows {
-        let row = &batch.rows[index];
-        if row.level < Some(Level::Warn) {
-            continue;
-        }
-        let is_missing = |field| batch.assigned_value(index, field) == Value::Missing;
-        // An export has the name of such a line as an ordinary field.
-        let names = [batch.assigned_value(index, Field::TOOL_NAME), batch.own_value(row, b"tool")];
-        let Some(Value::Text(tool) | Value::Escaped(tool)) =
-            names.into_iter().find(|name| *name != Value::Missing)
-        else {
-            continue;
-        };
-        if ![Field::TOOL_CALL, Field::TOOL_ERROR, Field::TOOL_DURATION].into_iter().all(is_missing) {
-            continue;
-        }
-        let reason = failure_reason::of_tool_error(&Event { batch, index }, tool);
-        if reason.is_empty() {
-            continue;
-        }
+/// The tool and the text of a warning or an error that counts nothing, as a server's own line beside a relay's.
+fn logged_cause(batch: &Batch, index: usize) -> Option<(&[u8], String)> {
+    let row = Some(&batch.rows[index]).filter(|row| row.level >= Some(Level::Warn))?;
+    // An export has the name of such a line as an ordinary field.
+    let names = [batch.assigned_value(index, Field::TOOL_NAME), batch.own_value(row, b"tool")];
+    let (Value::Text(tool) | Value::Escaped(tool)) =
+        names.into_iter().find(|name| *name != Value::Missing)?
+    else {
+        return None;
+    };
+    let is_set = |field| batch.assigned_value(index, field) != Value::Missing;
+    if [Field::TOOL_CALL, Field::TOOL_ERROR, Field::TOOL_DURATION].into_iter().any(is_set) {
+        return None;
+    }
+    Some((tool, failure_reason::of_tool_error(&Event { batch, index }, tool)))
+        .filter(|(_, text)| !text.is_empty())
+}
 
-        let counts = all.entry((row.origin, end)).or_default().entry(tool.to_vec()).or_default();
-        if ErrorClass::from_text(reason.as_bytes()).is_callers_fault() {
-            counts.last_rejection = Some(Box::new((time, reason)));
-        } else {
-            add_cause(
-                &mut counts.logged_causes,
-                cause_key(&reason),
-                Occurrences { count: 1, latest: (time, reason) },
-            );
-        }
+fn add_logged_cause(counts: &mut ToolCounts, reason: String, time: Nanos) {
+    if ErrorClass::from_text(reason.as_bytes()).is_callers_fault() {
+        counts.last_rejection = Some(Box::new((time, reason)));
+    } else {
+        add_cause(
+            &mut counts.logged_causes,
+            cause_key(&reason),
+            Occurrences { count: 1, latest: (time, reason) },
+        );
     }
 }
 

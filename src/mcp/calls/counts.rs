@@ -13,6 +13,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_with::{As, Same};
 
+use super::access_log::AccessCounts;
 use super::call_details::CallDetails;
 use super::causes::is_class;
 use super::failure_evidence::FailureEvidence;
@@ -20,7 +21,7 @@ pub use super::merge::Merge;
 use super::periods::{COARSE_STEP, window_end};
 use super::refused_clients::RefusedClients;
 use super::tool_events::ToolEvent;
-use crate::base::event::{ErrorClass, MINUTE, NO_TIME, Nanos, SECOND, ServerId, Signals};
+use crate::base::event::{ErrorClass, Fault, MINUTE, NO_TIME, Nanos, SECOND, ServerId, Signals};
 use crate::base::lexer::error_words::names_failure;
 use crate::base::metrics::histogram::DURATION_BOUNDS;
 use crate::base::metrics::{Histogram, Percentiles};
@@ -300,9 +301,9 @@ impl FailureRuns {
 pub struct ToolCounts<D: Default = Durations> {
     /// The number of calls.
     pub calls: u64,
-    /// Errors that are not the caller's mistake.
+    /// The errors of calls that the tool has accepted. `details` counts those that the caller has caused.
     pub failures: u64,
-    /// Errors that are the caller's mistake: wrong arguments and unknown tools.
+    /// The calls that were rejected for the caller's wrong arguments, or as those of an unknown tool.
     pub rejected: u64,
     /// The time of the first failure.
     pub first_failure: Option<Nanos>,
@@ -325,6 +326,8 @@ pub struct ToolCounts<D: Default = Durations> {
     /// What decides how serious the failures are.
     #[serde(skip_serializing_if = "CallDetails::is_empty")]
     pub details: CallDetails,
+    /// The calls whose end their relay has not seen.
+    pub unknown: u64,
 }
 
 /// Error texts by their key.
@@ -345,14 +348,25 @@ impl<D: DurationSummary> ToolCounts<D> {
     /// Counts an event.
     #[inline]
     pub fn add(&mut self, event: &ToolEvent) {
-        self.calls += u64::from(event.is_call);
-        match event.error {
-            Some(class) if class.is_callers_fault() => self.rejected += 1,
-            Some(_) => self.failures += 1,
-            None => {}
-        }
+        self.add_outcome(event);
         if let Some(duration) = event.duration {
             self.durations.add(duration);
+        }
+    }
+
+    #[inline]
+    fn add_outcome(&mut self, event: &ToolEvent) {
+        self.calls += u64::from(event.is_call);
+        self.unknown += u64::from(event.is_unknown());
+        match event.error.zip(event.fault) {
+            None => {}
+            Some((class, Fault::Caller)) if class.is_callers_fault() => self.rejected += 1,
+            Some((class, fault)) => {
+                self.failures += 1;
+                self.details.early += u64::from(fault == Fault::Caller && class == ErrorClass::Cancelled);
+                self.details.about_input +=
+                    u64::from(fault == Fault::Caller && class != ErrorClass::Cancelled);
+            }
         }
     }
 
@@ -360,17 +374,53 @@ impl<D: DurationSummary> ToolCounts<D> {
     pub fn errors(&self) -> u64 {
         self.failures + self.rejected
     }
+
+    /// The errors that callers have caused.
+    pub fn caller_errors(&self) -> u64 {
+        self.rejected + self.details.about_input + self.details.early
+    }
+
+    /// The calls whose outcome is known.
+    pub fn ended(&self) -> u64 {
+        self.calls.saturating_sub(self.unknown)
+    }
+
+    /// The ended calls, less the rejected ones.
+    pub fn accepted(&self) -> i64 {
+        self.ended().cast_signed() - self.rejected.cast_signed()
+    }
+
+    fn surplus(&self) -> i64 {
+        2 * self.failures.cast_signed() - self.accepted()
+    }
+
+    /// Adds later calls, without their durations and causes.
+    pub fn append(&mut self, later: &ToolCounts<D>) {
+        let (own, next) = (self.runs, later.runs);
+        self.runs = FailureRuns {
+            calls_before: if self.failures == 0 && later.failures > 0 {
+                self.accepted() + next.calls_before
+            } else {
+                own.calls_before
+            },
+            best: own.best.max(next.best).max(own.trailing + next.leading),
+            leading: own.leading.max(self.surplus() + next.leading),
+            trailing: next.trailing.max(own.trailing + later.surplus()),
+        };
+        self.calls += later.calls;
+        self.unknown += later.unknown;
+        self.details.add(&later.details);
+        self.rejected += later.rejected;
+        self.rejected_as = later.rejected_as.or(self.rejected_as);
+        self.failures += later.failures;
+        self.first_failure = self.first_failure.into_iter().chain(later.first_failure).min();
+    }
 }
 
 impl ToolCounts {
-    /// The logged calls, less the rejected ones.
-    pub fn accepted(&self) -> i64 {
-        self.calls.cast_signed() - self.rejected.cast_signed()
-    }
-
     /// Whether a call has succeeded.
     pub fn has_success(&self) -> bool {
-        self.calls > self.errors()
+        self.ended() > self.errors()
     }
 
     /// Whether it counts a call, an error or a duration.
@@ -396,43 +446,30 @@ impl ToolCounts {
         })
     }
 
+    /// The number of its failures with the cause of this key.
+    pub fn failures_of(&self, cause: &str) -> u64 {
+        let found = self.causes.get(cause).or_else(|| self.logged_causes.get(cause));
+        found.map_or(0, |found| found.count.min(self.failures))
+    }
+
+    /// Whether any failure has that cause.
+    pub fn has_cause(&self, cause: &str) -> bool {
+        self.failures_of(cause) > 0
+    }
+
     /// The same counts without error texts.
     pub fn without_causes(self) -> ToolCounts {
         ToolCounts { causes: Causes::new(), logged_causes: Causes::new(), last_rejection: None, ..self }
     }
 
-    fn surplus(&self) -> i64 {
-        2 * self.failures.cast_signed() - self.accepted()
-    }
-
     /// The counts of one event.
     pub fn of_event(event: &ToolEvent, time: Nanos) -> ToolCounts {
         let mut own = ToolCounts::default();
-        own.add(&ToolEvent { duration: None, ..*event });
+        own.add_outcome(event);
         let best = own.surplus().clamp(0, own.failures.cast_signed() * 2);
         let runs = FailureRuns { calls_before: 0, best, leading: best, trailing: best };
-        let rejected_as = event.error.filter(|class| class.is_callers_fault());
+        let rejected_as = event.error.filter(|_| own.rejected > 0);
         ToolCounts { first_failure: (own.failures > 0).then_some(time), runs, rejected_as, ..own }
-    }
-
-    /// Adds later calls, without their durations and causes.
-    pub fn append(&mut self, later: &ToolCounts) {
-        let (own, next) = (self.runs, later.runs);
-        self.runs = FailureRuns {
-            calls_before: if self.failures == 0 && later.failures > 0 {
-                self.accepted() + next.calls_before
-            } else {
-                own.calls_before
-            },
-            best: own.best.max(next.best).max(own.trailing + next.leading),
-            leading: own.leading.max(self.surplus() + next.leading),
-            trailing: next.trailing.max(own.trailing + later.surplus()),
-        };
-        self.calls += later.calls;
-        self.rejected += later.rejected;
-        self.rejected_as = later.rejected_as.or(self.rejected_as);
-        self.failures += later.failures;
-        self.first_failure = self.first_failure.into_iter().chain(later.first_failure).min();
     }
 
     /// Whether a new tool with these counts is tracked, if its server has `own` tools and its collection `all`.
@@ -476,7 +513,6 @@ impl Merge for ToolCounts {
     fn merge(&mut self, other: ToolCounts) {
         self.append(&other);
         self.durations.merge(other.durations);
-        self.details.merge(other.details);
         self.last_rejection = self.last_rejection.take().max(other.last_rejection);
         other.causes.into_iter().for_each(|(key, cause)| add_cause(&mut self.causes, key, cause));
         other
@@ -497,12 +533,16 @@ pub struct Traffic {
     pub records: u64,
     /// `POST` requests in an access log, less those that handshakes and probes explain.
     pub requests: i64,
+    /// The requests to the MCP endpoint in that log, unless a relay logs them.
+    #[serde(default, skip_serializing_if = "AccessCounts::is_empty")]
+    pub access: AccessCounts,
 }
 
 impl Merge for Traffic {
     fn merge(&mut self, other: Traffic) {
         self.records += other.records;
         self.requests += other.requests;
+        self.access.merge(other.access);
     }
 }
 

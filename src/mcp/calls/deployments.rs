@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::access_log::AccessCounts;
 use super::conversation::{Conversation, RelayCounts};
 use super::counts::{
     Durations, ERROR_LINE_RETENTION, Emitter, LogState, MAX_TOOLS, MAX_TRACKED, Merge as _, OTHER, Service,
@@ -47,6 +48,9 @@ pub struct DeploymentActivity {
     pub totals: BTreeMap<String, ToolTotals>,
     /// The calls and errors of all tools, by the end of their window.
     pub recent: BTreeMap<Nanos, ToolCounts>,
+    /// The requests in its access log, by the end of their window.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub access: BTreeMap<Nanos, AccessCounts>,
     /// The end of the latest window in which its relay has logged a client's failed attempt.
     #[serde(default, rename = "last_refusal")]
     pub last_failed_attempt: Nanos,
@@ -72,6 +76,9 @@ pub struct ToolTotals {
     pub calls: u64,
     /// The number of errors, including the caller's mistakes.
     pub errors: u64,
+    /// Those that callers have caused.
+    #[serde(default)]
+    pub caller_errors: u64,
     /// The durations.
     pub durations: Durations,
     /// The end of the latest window with an event.
@@ -172,11 +179,12 @@ impl Deployments {
         if !counts.has_events() && !own.totals.contains_key(tool) {
             return true;
         }
-        let ToolCounts { calls, failures, rejected, .. } = *counts;
+        let ToolCounts { calls, failures, rejected, unknown, .. } = *counts;
         own.recent.entry(end).or_default().merge(ToolCounts {
             calls,
             failures,
             rejected,
+            unknown,
             ..Default::default()
         });
         let is_admitted = own.totals.contains_key(tool) || counts.is_admitted(own.totals.len(), series_count);
@@ -188,6 +196,7 @@ impl Deployments {
         }
         totals.calls += calls;
         totals.errors += counts.errors();
+        totals.caller_errors += counts.caller_errors();
         totals.durations.merge(counts.durations.clone());
         totals.last_seen = totals.last_seen.max(end);
         totals.last_failure = totals.last_failure.max(if failures > 0 { end } else { 0 });
@@ -215,6 +224,7 @@ impl Deployments {
         self.deployments.retain(|_, own| {
             let needs_room = is_crowded || own.totals.len() >= MAX_TOOLS;
             expire(&mut own.recent, now - retention.sums);
+            expire(&mut own.access, now - retention.sums);
             expire(&mut own.relayed, now - retention.tools);
             own.log.evidence.expire(now - EVIDENCE_RETENTION);
             own.log.refused.expire(now - EVIDENCE_RETENTION);
@@ -237,6 +247,7 @@ impl Deployments {
     pub fn rewind(&mut self, by: Nanos) {
         for own in self.deployments.values_mut() {
             rewind(&mut own.recent, by);
+            own.access.clear();
             own.log.error_lines.clear();
             own.log.evidence = Default::default();
             own.log.refused = Default::default();

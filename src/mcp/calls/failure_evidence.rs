@@ -14,7 +14,7 @@ use std::sync::Arc;
 use rustc_hash::{FxHashMap, FxHashSet};
 
 use super::merge::Merge;
-use crate::base::event::{NO_TIME, Nanos, SECOND};
+use crate::base::event::{MINUTE, NO_TIME, Nanos, SECOND};
 use crate::base::sorting::SharedSort as _;
 use entry::{Call, Line, Outcome, Wording};
 pub use entry::{Entry, for_each_entry};
@@ -63,8 +63,15 @@ impl FailureEvidence {
 
     /// The tally of the failures within a period, beside all known successes.
     pub fn to_tally(&self, period: std::ops::RangeInclusive<Nanos>) -> Tally {
+        // A backtest has all of its recording here, and asks about each moment of it.
+        let end = period.end().saturating_add(MINUTE);
+        let is_within = |tally: &Tally| (*period.start()..=end).contains(&tally.until);
+        if !self.tallies.iter().any(is_within) && self.entries.iter().all(|entry| entry.time() > end) {
+            return Tally::default();
+        }
+
         let mut all = self.clone();
-        all.tallies.retain(|tally| tally.until >= *period.start());
+        all.tallies.retain(is_within);
         all.settle(all.entries.len(), period);
         all.tallies.into_iter().fold(Tally::default(), |mut sum, tally| {
             sum.merge(tally);

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::call_details::UsualDuration;
+use super::call_details::Users;
 use super::conversation::Conversation;
 use super::conversation::attempts::{AttemptHistory, FailedAttempts, FailedRequest, Step};
 use super::conversation::client_kinds::KindHistory;
@@ -95,11 +95,6 @@ pub struct ToolHistory {
     total_about_input: i64,
     /// The calls of the outages that are no part of its usual past.
     pub unusual: Tally,
-    usual_duration: UsualDuration,
-    /// Whether a result has had no error's mark.
-    pub has_plain_result: bool,
-    /// The results since the latest such one, which all have the mark.
-    pub marked_in_a_row: Option<ErrorStreak>,
     /// The end of the latest window with a failure.
     pub last_failure: Nanos,
     /// The end of the latest window with a success.
@@ -154,7 +149,7 @@ pub struct Tally {
     pub accepted: i64,
     /// The failures.
     pub failures: i64,
-    /// The failures that are cancellations before the tool's usual duration.
+    /// The failures that the caller has caused by leaving.
     #[serde(default)]
     pub early: i64,
     /// The failures that are about the caller's input.
@@ -238,8 +233,17 @@ pub struct Outage {
     pub is_over: bool,
     /// The keys of its causes.
     pub causes: BTreeSet<String>,
+    /// The key of the cause of most of its recent failures. It is empty if they have no text, and `None` if they differ.
+    #[serde(default)]
+    pub main_cause: Option<String>,
+    /// The users whose calls have failed.
+    #[serde(default)]
+    pub users: Users,
     /// When a new cause last displaced the others.
     pub new_cause_since: Option<Nanos>,
+    /// The tool's totals at that time.
+    #[serde(default)]
+    pub new_cause_start: Option<Tally>,
     /// The share of failures in the milder outage that it has replaced.
     pub milder_share: Option<f64>,
     /// Whether it follows an outage that had only paused, with the calls or by chance.
@@ -275,6 +279,13 @@ impl Urgency {
     /// Whether the outage is more than a warning.
     pub fn pages(self) -> bool {
         matches!(self, Urgency::Unexplained | Urgency::Worse { .. })
+    }
+}
+
+impl Outage {
+    /// When its present cause began, and the tool's totals at that time.
+    pub fn start_of_cause(&self) -> (Nanos, Tally) {
+        self.new_cause_since.zip(self.new_cause_start).unwrap_or((self.since, self.start))
     }
 }
 
@@ -321,13 +332,11 @@ impl History {
     }
 
     /// Adds a window of one tool. Returns `false` if a limit omits it, or counts it under [`OTHER`].
-    pub fn add_tool(&mut self, end: Nanos, emitter: Emitter, tool: String, mut counts: ToolCounts) -> bool {
+    pub fn add_tool(&mut self, end: Nanos, emitter: Emitter, tool: String, counts: ToolCounts) -> bool {
         let (tool_count, mut weight) = (self.tool_count, self.windows_weight);
         let Some(service) = self.service(emitter.service, end) else { return false };
         service.add_signals(end, &emitter.deployment.name, &counts);
         let known = service.tools.get(&tool);
-        let mut usual_duration = known.map(|known| known.usual_duration).unwrap_or_default();
-        counts.details.settle(&mut usual_duration);
         service.attempts.add_calls(end, &counts, known.is_some_and(|known| known.last_success > 0));
         let is_new = known.is_none();
         // Callers can invent any number of tool names.
@@ -339,7 +348,6 @@ impl History {
         let is_admitted = !is_new || counts.is_admitted(before, tool_count);
         let tool = if is_admitted { tool } else { OTHER.to_owned() };
         let history = service.tools.entry(tool).or_default();
-        history.usual_duration = usual_duration;
         history.add(end, counts, &mut weight);
         (self.tool_count, self.windows_weight) = (tool_count + service.tools.len() - before, weight);
         is_admitted
@@ -354,7 +362,11 @@ impl History {
         {
             let probes =
                 if release.has_probe_requests { traffic.requests.clamp(0, PROBES_PER_WINDOW) } else { 0 };
-            release.traffic.merge(Traffic { requests: traffic.requests - probes, ..traffic });
+            release.traffic.merge(Traffic {
+                records: traffic.records,
+                requests: traffic.requests - probes,
+                ..Traffic::default()
+            });
         }
     }
 
@@ -437,7 +449,6 @@ impl History {
                 tool.last_success -= by;
                 tool.last_answer -= by;
                 tool.tracked_until -= by;
-                tool.marked_in_a_row = None;
                 (tool.streak, tool.errors_in_a_row, tool.last_rejection) = (None, None, None);
                 tool.slow_period.iter_mut().for_each(|period| period.since -= by);
                 if let Some(Outage { since, last_failure, calm_since, new_cause_since, .. }) =
@@ -524,7 +535,6 @@ impl ToolHistory {
             self.last_failure = self.last_failure.max(end);
         }
         self.follow_errors(end, &counts);
-        self.follow_marks(end, &counts);
         self.last_rejection =
             self.last_rejection.take().max(counts.last_rejection.take().map(|latest| *latest));
         if counts.durations.count() > 0 && self.slow_period.is_none() {
@@ -554,18 +564,6 @@ impl ToolHistory {
             streak.failures += counts.failures;
             streak.rejected += counts.rejected;
             streak.rejected_as = counts.rejected_as.or(streak.rejected_as);
-        }
-    }
-
-    fn follow_marks(&mut self, end: Nanos, counts: &ToolCounts) {
-        if counts.calls > counts.errors() + counts.details.marked {
-            self.has_plain_result = true;
-            self.marked_in_a_row.take_if(|streak| streak.since <= end);
-        } else if counts.details.marked > 0 {
-            let streak =
-                self.marked_in_a_row.get_or_insert(ErrorStreak { since: end, ..ErrorStreak::default() });
-            streak.until = streak.until.max(end);
-            streak.failures += counts.details.marked;
         }
     }
 

@@ -67,12 +67,12 @@ pub struct RefusedClients {
 
 impl RefusedClients {
     /// Adds a line of an access log. `head` is its text before the request.
-    pub(super) fn add_request(&mut self, head: &[u8], status: &[u8], time: Nanos) {
+    pub(super) fn add_request(&mut self, head: &[u8], status: u16, time: Nanos) {
         let mut words =
             head.split(|byte| !byte.is_ascii_digit() && *byte != b'.').filter(|word| word.len() > 6);
         let address = words.find_map(|word| str::from_utf8(word).ok()?.parse().ok());
         let answer = Refusals { follows_answer: true, ..Refusals::default() };
-        self.add_client(address, if status == b"421" { Refusals::at(time) } else { answer });
+        self.add_client(address, if status == 421 { Refusals::at(time) } else { answer });
     }
 
     /// Adds a warning or an error.
@@ -158,9 +158,9 @@ mod tests {
             let mut all = RefusedClients::default();
             for time in 0..6 {
                 all.warnings.merge(Refusals::at(time));
-                all.add_request(address.as_bytes(), b"421", time);
+                all.add_request(address.as_bytes(), 421, time);
             }
-            all.add_request(address.as_bytes(), b"404", 6);
+            all.add_request(address.as_bytes(), 404, 6);
             assert_eq!(all.current().count, expected, "{address}");
         }
     }
@@ -168,17 +168,12 @@ mod tests {
     #[test]
     fn only_a_clients_own_answer_ends_its_refusals_wherever_the_log_is_cut() {
         let (chat, probe) = ("INFO:     172.20.0.3:50302 - \"", "[08/Jan/2027:12:00:00.125] 172.20.0.1 \"");
-        let requests =
-            [(chat, "421"), (probe, "421"), (probe, "400"), (chat, "421"), (probe, "200"), (chat, "200")];
+        let requests = [(chat, 421), (probe, 421), (probe, 400), (chat, 421), (probe, 200), (chat, 200)];
         for (length, expected) in [(2, 2), (3, 1), (5, 2), (6, 0)] {
             for cut in 0..length {
                 let mut parts = [RefusedClients::default(), RefusedClients::default()];
                 for (at, (head, status)) in requests[..length].iter().enumerate() {
-                    parts[usize::from(at >= cut)].add_request(
-                        head.as_bytes(),
-                        status.as_bytes(),
-                        at as Nanos,
-                    );
+                    parts[usize::from(at >= cut)].add_request(head.as_bytes(), *status, at as Nanos);
                 }
                 let [mut all, later] = parts;
                 all.merge(later);

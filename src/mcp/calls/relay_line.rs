@@ -1,9 +1,14 @@
 //! Finds a relay's lines in a batch, and reads their members.
 
 use super::event_values::{event_time, label_text};
-use crate::base::event::{Batch, Cursor, ErrorClass, Field, MILLISECOND, Nanos, Value};
+use crate::base::event::tool_calls::NO_ERROR_TEXT;
+use crate::base::event::{Batch, Cursor, ErrorClass, Event, Field, MILLISECOND, Nanos, Value};
 use crate::base::lexer::error_words;
+use crate::base::text::human::describe_class;
 use crate::base::text::template::write_value;
+
+/// The words for a request that a proxy could not deliver.
+const UNREACHABLE: &str = "the server is unreachable";
 
 /// A line of `mcpp wrap`, `mcpp proxy` or a group's balancer.
 #[derive(Clone, Copy)]
@@ -61,8 +66,17 @@ impl RelayLine<'_> {
         label_text(self.value(key))
     }
 
-    /// The words of the error that the line quotes; empty if it has none.
+    /// The words of the error that the line quotes; empty if a relay with `--errors` may have logged some.
     pub(super) fn error_words(&self) -> String {
+        if self.text("mcpp.problem") == "unreachable" {
+            return UNREACHABLE.to_owned();
+        }
+        if self.has(NO_ERROR_TEXT) {
+            return describe_class(
+                &Event { batch: self.batch, index: self.index },
+                ErrorClass::Protocol.as_str(),
+            );
+        }
         label_text(Value::Text(error_words::of_any(&self.whole_text("error.message")).as_bytes()))
     }
 

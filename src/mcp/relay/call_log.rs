@@ -21,7 +21,8 @@ use super::scanner::MAX_TOOL_BYTES;
 use crate::base::event::time::TimeWriter;
 use crate::base::event::tool_calls::{
     ABOUT_INPUT, ARGUMENTS_HASH, DELAY, DROPPED_LINES, ERROR_MARK, INFERRED_SESSION, LISTED_TOOLS,
-    LOCKED_OUT, NAME_MAX, NEWER_REVISION, RESULT_HASH, TIMED_OUT, TOLERATED, VIOLATION, session_hash,
+    LOCKED_OUT, NAME_MAX, NEWER_REVISION, NO_ERROR_TEXT, RESULT_HASH, TIMED_OUT, TOLERATED, VIOLATION,
+    session_hash,
 };
 use crate::base::event::{ErrorClass, Nanos, span_fields, unix_now};
 use crate::base::lexer::escape::escape_into;
@@ -35,6 +36,9 @@ use crate::mcp::calls::tool_lists::{ChangeKind, MAX_LISTED_TOOLS, ToolChange, To
 
 /// Maximum escaped length of a short value. A call's arguments come last, and get the room that the other values leave.
 const MAX_SHORT: usize = 96;
+
+/// The escaped length of the first line of a result that reads like an error.
+const MAX_ERROR_LINE: usize = 200;
 
 /// The escaped length at which a line of a tool list takes no further tool. The longest digest still fits.
 const MAX_DIGESTS: usize = 3000;
@@ -374,6 +378,10 @@ fn add_outcome(line: &mut Line, end: &CallEnd<'_>, has_error_text: bool) {
     }
     if has_error_text && (end.error.is_some() || end.is_locked_out) {
         line.text("error.message", &masked(end.text), MAX_TEXT);
+        let is_answered = !matches!(end.error, Some(ErrorClass::Lost | ErrorClass::Cancelled));
+        if end.text.is_empty() && is_answered && !matches!(end.verdict, Verdict::Rejected(_)) {
+            line.raw(NO_ERROR_TEXT, true);
+        }
     }
     if end.has_timed_out {
         line.raw(TIMED_OUT, true);
@@ -404,18 +412,27 @@ fn add_outcome(line: &mut Line, end: &CallEnd<'_>, has_error_text: bool) {
 }
 
 /// Adds what the text of a tool's answer shows, which is not logged by default.
-fn add_marks(line: &mut Line, call: &Call, end: &CallEnd<'_>) {
-    let Some(answer) = end.response.and_then(|response| response.answer.as_ref()) else { return };
-    match end.error {
-        Some(ErrorClass::Tool | ErrorClass::Protocol) if call.is_subject_of(end.text) => {
-            line.raw(ABOUT_INPUT, true)
-        }
-        None if answer.reports_failure() => {
-            line.raw("mcpp.result.success", false);
-            line.raw(ERROR_MARK, true);
-        }
-        None if answer.has_error_mark() => line.raw(ERROR_MARK, true),
-        _ => {}
+fn add_marks(line: &mut Line, call: &Call, end: &CallEnd<'_>, has_error_text: bool) {
+    let Some(response) = end.response else { return };
+    let Some(answer) = response.task.answer.as_ref().or(response.answer.as_ref()) else { return };
+    let denies_success = end.error.is_none() && answer.reports_failure();
+    let is_error_text = denies_success || end.error.is_none() && answer.has_error_mark();
+
+    if denies_success {
+        line.raw("mcpp.result.success", false);
+    }
+    if is_error_text {
+        line.raw(ERROR_MARK, true);
+    }
+    // It may be an ordinary result after all, so less of it is logged.
+    if is_error_text && has_error_text {
+        let text = masked(answer.text.trim_ascii_start());
+        line.text("error.message", text.lines().next().unwrap_or_default(), MAX_ERROR_LINE);
+    }
+    if (is_error_text || matches!(end.error, Some(ErrorClass::Tool | ErrorClass::Protocol)))
+        && call.is_subject_of(end.text)
+    {
+        line.raw(ABOUT_INPUT, true);
     }
 }
 
@@ -442,7 +459,7 @@ impl Reporter for CallLog {
             match &event {
                 CallEvent::Ended(end) => {
                     add_outcome(&mut line, end, self.options.errors);
-                    add_marks(&mut line, call, end);
+                    add_marks(&mut line, call, end, self.options.errors);
                     if let Some(hash) = end.response.and_then(|response| response.result_hash) {
                         self.add_hash(&mut line, RESULT_HASH, hash);
                     }

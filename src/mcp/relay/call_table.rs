@@ -13,6 +13,7 @@ mod listing;
 mod progress;
 mod refusals;
 mod sessions;
+mod tasks;
 mod verdicts;
 
 use std::borrow::Cow;
@@ -183,6 +184,10 @@ pub struct Call {
     request: Option<Link>,
     /// The exchange or task that the call depends on, or the stream that it waits to be resumed on.
     carrier: Option<Link>,
+    /// The task that the request asks about.
+    subject: Option<Link>,
+    /// When its client has closed the connection, unless it has returned.
+    left_at: Option<Instant>,
     /// The server's refusal, while the call waits for its repetition.
     refusal: Option<Refusal>,
     /// The refused call that this one repeats.
@@ -222,7 +227,7 @@ pub struct CallEnd<'a> {
     pub error: Option<ErrorClass>,
     /// `None` if the time of the end is unknown.
     pub duration: Option<Duration>,
-    /// How long ago it has ended, if its report has waited for a repetition.
+    /// How long ago it has ended, if its report has waited for a repetition or a cancellation.
     pub delay: Option<Duration>,
     /// The JSON-RPC error code.
     pub code: Option<i64>,
@@ -437,12 +442,8 @@ impl<R: Reporter> CallTable<R> {
                         self.relink(serial, |call| call.request = None)
                     }
                     Some(serial) => {
-                        let end = CallEnd {
-                            error: Some(ErrorClass::Cancelled),
-                            has_timed_out: message.names_timeout,
-                            ..CallEnd::default()
-                        };
-                        self.end(serial, end, Some(now))
+                        let end = CallEnd { has_timed_out: message.names_timeout, ..CallEnd::default() };
+                        self.end_left(serial, end, now)
                     }
                     None => {}
                 }
@@ -471,7 +472,7 @@ impl<R: Reporter> CallTable<R> {
                 self.on_other_answer(request, channel, (message, answer), now);
             }
         }
-        if let Some((answer, serial)) = response.zip(found) {
+        if let Some((answer, serial)) = response.zip(found.filter(|serial| self.calls.contains_key(serial))) {
             let is_handle = message.task.is_handle || message.result_type == b"task";
             let call = &self.calls[&serial];
             let needs_input = message.result_type == b"input_required"
@@ -519,6 +520,7 @@ impl<R: Reporter> CallTable<R> {
         if refusals::is_refusal(channel.status, answer) {
             return self.await_repetition(serial, channel, Some(answer), now);
         }
+        self.on_task_answer(serial, message, answer, now);
         // The result of a task may have `isError`, which is the tool's failure.
         let error = answer.is_rpc_error.then_some(match answer.code {
             Some(INVALID_PARAMS) => ErrorClass::InvalidParams,
@@ -534,30 +536,6 @@ impl<R: Reporter> CallTable<R> {
         }
     }
 
-    fn on_task_state(&mut self, channel: &Channel, message: &Message, now: Instant) {
-        let Some(serial) = self.find_task(channel, message) else { return };
-        let task = &message.task;
-        let mut end = task.answer.as_ref().map(outcome).unwrap_or_default();
-        match &task.status[..] {
-            b"completed" => {}
-            b"failed" if end.error.is_some() => {}
-            b"failed" => {
-                (end.error, end.text) =
-                    (Some(ErrorClass::from_text(&task.status_message)), &task.status_message)
-            }
-            b"cancelled" => end.error = Some(ErrorClass::Cancelled),
-            // The server may extend a task's life while it works.
-            _ => {
-                let ttl = task.ttl_ms.map_or(MAX_AGE, Duration::from_millis).min(MAX_AGE);
-                return self.relink(serial, |call| {
-                    call.deadline = if call.is_unattended() { now + ttl } else { call.deadline };
-                    call.progress.is_new = true;
-                });
-            }
-        }
-        self.end(serial, CallEnd { status: channel.status, response: Some(message), ..end }, Some(now));
-    }
-
     /// Assigns the client of an `initialize` exchange to the session that the server has opened for it.
     pub fn on_session_start(&mut self, exchange: Scope, session: Scope) {
         if let Some(known) = self.sessions.remove(&exchange) {
@@ -566,12 +544,15 @@ impl<R: Reporter> CallTable<R> {
         }
     }
 
-    /// Ends the calls and tasks of a session.
-    pub fn on_session_end(&mut self, scope: Scope, now: Instant) {
+    /// Ends the calls and tasks of a session, which its client has left or the server has ended.
+    pub fn on_session_end(&mut self, scope: Scope, has_client_left: bool, now: Instant) {
         self.sessions.remove(&scope);
         let mut serials = self.find_all(Link::Request(scope, 0, 0), Link::Request(scope, u64::MAX, u64::MAX));
         serials.extend(self.find_all(Link::Task(scope, 0), Link::Task(scope, u64::MAX)));
         for serial in serials {
+            if has_client_left {
+                self.relink(serial, |call| call.left_at = call.left_at.or(Some(now)));
+            }
             self.abandon(serial, now);
         }
     }
@@ -581,6 +562,7 @@ impl<R: Reporter> CallTable<R> {
         if let Some(session) = self.sessions.get_mut(&scope) {
             session.last_seen = None;
         }
+        self.lose_tasks(scope, now);
         for serial in self.find_all(Link::Stream(scope, 0), Link::Stream(scope, u64::MAX)) {
             self.abandon(serial, now);
         }
@@ -598,6 +580,7 @@ impl<R: Reporter> CallTable<R> {
             self.relink(serial, |call| {
                 (call.carrier, call.deadline) =
                     (Some(Link::Exchange(channel.exchange)), call.started + MAX_AGE);
+                call.left_at = None;
                 scope = call.scope;
             });
         }
@@ -639,15 +622,19 @@ impl<R: Reporter> CallTable<R> {
                     self.end(serial, CallEnd { status, ..CallEnd::default() }, Some(now))
                 }
                 (_, ExchangeEnd::Complete, _) => self.fail(serial, ErrorClass::Protocol, status, now),
-                (_, ExchangeEnd::ClientLeft, _) if cancels_by_closing => {
+                (_, ExchangeEnd::ClientLeft, _)
+                    if cancels_by_closing || !has_session && last_event.is_none() =>
+                {
                     self.fail(serial, ErrorClass::Cancelled, status, now);
                 }
                 (_, _, Some(event)) if !cancels_by_closing => self.relink(serial, |call| {
                     call.carrier = Some(Link::Stream(durable(call.scope), event));
                     call.deadline = now + RESUME_TIMEOUT;
+                    call.left_at = (end == ExchangeEnd::ClientLeft).then_some(now);
                 }),
-                (_, ExchangeEnd::ClientLeft, _) if has_session => self.relink(serial, |call| {
-                    (call.carrier, call.deadline) = (None, now + CANCELLATION_TIMEOUT);
+                (_, ExchangeEnd::ClientLeft, _) => self.relink(serial, |call| {
+                    (call.carrier, call.deadline, call.left_at) =
+                        (None, now + CANCELLATION_TIMEOUT, Some(now));
                 }),
                 (_, ExchangeEnd::Broken | ExchangeEnd::StreamClosed, _)
                     if status.is_some() && self.calls[&serial].is_handshake() =>
@@ -768,6 +755,8 @@ impl<R: Reporter> CallTable<R> {
             deadline: now + MAX_AGE,
             request: Some(request_link(channel, id)),
             carrier: (channel.scope != Scope::Process).then_some(Link::Exchange(channel.exchange)),
+            subject: (!message.task.id.is_empty()).then(|| task_link(channel, message)),
+            left_at: None,
             refusal: None,
             earlier: None,
             progress: CallProgress::new(message),
@@ -876,7 +865,7 @@ impl<R: Reporter> CallTable<R> {
         let call = self.remove(serial)?;
         let mut duration = time.map(|time| time.saturating_duration_since(call.started));
         // A subscription lasts until one side leaves.
-        if call.method == "subscriptions/listen"
+        if matches!(&*call.method, "subscriptions/listen" | "events/stream")
             && matches!(end.error, None | Some(ErrorClass::Cancelled | ErrorClass::Lost))
         {
             (end.error, duration) = (None, None);
@@ -890,11 +879,19 @@ impl<R: Reporter> CallTable<R> {
         self.end(serial, CallEnd { error: Some(error), status, ..CallEnd::default() }, Some(now));
     }
 
+    /// Ends a call that its client has given up. The relay's own wait for a cancellation is no part of its duration.
+    fn end_left(&mut self, serial: u64, end: CallEnd<'_>, now: Instant) {
+        let left_at = self.calls.get(&serial).and_then(|call| call.left_at);
+        let delay = left_at.map(|time| now.saturating_duration_since(time)).filter(|delay| !delay.is_zero());
+        self.end(serial, CallEnd { error: Some(ErrorClass::Cancelled), delay, ..end }, left_at.or(Some(now)));
+    }
+
     /// Ends a call whose answer will not be seen. An unattended task may well have succeeded.
     fn abandon(&mut self, serial: u64, now: Instant) {
         match self.calls.get(&serial) {
             Some(call) if call.is_unattended() => self.end(serial, CallEnd::default(), None),
             Some(Call { refusal: Some(_), .. }) => self.end_refused(serial, now),
+            Some(Call { left_at: Some(_), .. }) => self.end_left(serial, CallEnd::default(), now),
             // The time that a call spent without a connection is not the tool's.
             Some(Call { carrier: Some(Link::Stream(..)), .. }) => {
                 self.end(serial, CallEnd { error: Some(ErrorClass::Lost), ..CallEnd::default() }, None);

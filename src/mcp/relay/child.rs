@@ -88,7 +88,7 @@ impl Server {
                 let (code, text) = (error.exit_code(), error.to_string());
                 let exit =
                     ServerExit { code, stderr: text.as_bytes(), is_requested: false, has_client_left: false };
-                watcher.table().on_server_exit(exit);
+                watcher.table().on_server_exit(exit, std::time::Instant::now());
             })?;
         // The handlers come second, so that the server inherits ignored signals.
         let signals = receive_signals()?;
@@ -153,7 +153,10 @@ impl Server {
         }
         let has_client_left = self.is_piped && descriptors::is_readable(io::stdin().as_fd());
         let stderr = &self.stderr_tail.lock().unwrap_or_else(PoisonError::into_inner);
-        self.watcher.table().on_server_exit(ServerExit { code, stderr, is_requested, has_client_left });
+        self.watcher.table().on_server_exit(
+            ServerExit { code, stderr, is_requested, has_client_left },
+            std::time::Instant::now(),
+        );
         code
     }
 

@@ -271,9 +271,8 @@ impl Proxy {
     fn report_refusal(&self, status: StatusCode, from: Requester, is_post: bool) {
         // Clients routinely try a stream, a DELETE or OAuth metadata that the server does not offer.
         let is_routine = !is_post && matches!(status, StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED);
-        // A probe without a session expects its refusal.
-        let is_expected = from.is_probe && matches!(status, StatusCode::BAD_REQUEST | StatusCode::NOT_FOUND);
-        if !status.is_client_error() || is_routine || is_expected {
+        // A probe has no session and no credentials, and searches for the path.
+        if !status.is_client_error() || is_routine || from.is_probe {
             return;
         }
 

@@ -28,6 +28,7 @@ pub enum KeyRole {
     Tool,
     ToolCall,
     ToolError,
+    ToolFault,
     ToolDuration,
 }
 
@@ -156,6 +157,7 @@ roles! {
         b"level_name" => Level(0),
         b"log.logger" | b"loggerName" => Logger(0),
         b"tool_error" => ToolError,
+        b"tool_fault" => ToolFault,
         b"timeMillis" => Time(1),
         b"deployment" => Deployment,
         b"Properties" => Properties,

@@ -79,6 +79,7 @@ const DEFAULT_METADATA: &[(&str, &str)] = &[
     ("tool", "{tool.name}"),
     ("tool_call", "{tool.call}"),
     ("tool_error", "{tool.error}"),
+    ("tool_fault", "{tool.fault}"),
     ("tool_duration_ms", "{tool.duration}"),
     ("event_kind", "{event.kind}"),
     ("logger", "{logger}"),
@@ -114,7 +115,7 @@ pub struct LokiSettings {
     #[serde(default)]
     pub labels: Option<BTreeMap<String, String>>,
     /// Structured metadata, in the same syntax as `labels`; high cardinality is fine here. Default: `id`, `container`,
-    /// `tool`, `tool_call`, `tool_error`, `tool_duration_ms`, `event_kind`, `logger`, `host` and `image`, if the event
+    /// `tool`, `tool_call`, `tool_error`, `tool_fault`, `tool_duration_ms`, `event_kind`, `logger`, `host` and `image`, if the event
     /// has them.
     #[serde(default)]
     pub metadata: Option<BTreeMap<String, String>>,

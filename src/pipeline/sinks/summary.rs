@@ -1,7 +1,7 @@
 //! `summary`: prints tables of tools and levels when the run ends.
 //!
 //! * A value that a deployment's logs cannot show is printed as a dash, never 0; see [`SignalEvidence`].
-//! * Cardinality is bounded: keys beyond [`MAX_ROWS`] are summed in one row.
+//! * Cardinality is bounded: deployments beyond [`MAX_ROWS`] are summed in one row.
 
 use std::io;
 
@@ -10,12 +10,12 @@ use rustc_hash::FxHashMap;
 use crate::base::config::{Diags, Settings};
 use crate::base::event::pod::scoped_name;
 use crate::base::event::reducer::{AnyAggregate, OWN_STATE, Reducer};
-use crate::base::event::{Batch, Cell, Field, RowFlags, Schema, Span};
+use crate::base::event::{Batch, Field, RowFlags, Schema};
 use crate::base::lexer::controls::escape_painted;
 use crate::base::metrics::Percentiles;
 use crate::mcp::calls::counts::ToolCounts;
 use crate::mcp::calls::signal_evidence::SignalEvidence;
-use crate::mcp::calls::tool_events::for_each_tool_event;
+use crate::mcp::calls::tally::{CallTally, TallyRow};
 
 use super::console::{ColorChoice, ConsoleStream};
 use crate::pipeline::sinks::shared::{AnySink, EventInterest, SendError, SinkKind, SummarySink};
@@ -72,17 +72,11 @@ pub enum SummaryFormat {
     Json,
 }
 
-/// Maximum deployments, and maximum tools across all deployments, that get their own row.
+/// Maximum deployments that get their own row.
 pub const MAX_ROWS: usize = 1_000;
 
 /// Name of the overflow row.
 const OTHERS: &str = "(others)";
-
-/// Log2 of the number of slots in the per-batch tool name cache.
-const NAME_CACHE_BITS: u32 = 6;
-
-/// Tool names are truncated to this length.
-const MAX_TOOL_NAME_BYTES: usize = 256;
 
 /// The `summary` sink.
 #[derive(Clone, Copy, Debug)]
@@ -93,10 +87,18 @@ pub struct Summary {
 /// Counts by deployment, then by tool.
 #[derive(Debug, Default)]
 pub struct SummaryCounts {
-    deployments: Vec<DeploymentCounts>,
+    deployments: Deployments,
+    /// The groups are the indexes of the deployments.
+    tools: CallTally<ToolCounts<Percentiles>>,
+}
+
+/// One tool of a deployment.
+type ToolRow = TallyRow<ToolCounts<Percentiles>>;
+
+#[derive(Debug, Default)]
+struct Deployments {
+    list: Vec<DeploymentCounts>,
     index: FxHashMap<Box<str>, usize>,
-    /// Number of tools across all deployments.
-    tools: usize,
 }
 
 /// Counts for one deployment, or for a file without a deployment name.
@@ -110,10 +112,10 @@ struct DeploymentCounts {
     is_file: bool,
     /// Has had input since it was last drained.
     seen: bool,
+    /// Its index in the counts into which it was drained.
+    merged_into: usize,
     /// By [`Level`](crate::base::event::Level); 0: no level.
     levels: [u64; 7],
-    tools: Vec<ToolRow>,
-    index: FxHashMap<Box<[u8]>, usize>,
     evidence: SignalEvidence,
 }
 
@@ -131,34 +133,26 @@ impl DeploymentCounts {
     }
 }
 
-/// One tool of a deployment.
-#[derive(Debug, Default)]
-struct ToolRow {
-    /// Empty for calls whose lines do not name the tool.
-    name: Box<[u8]>,
-    counts: ToolCounts<Percentiles>,
-}
-
-impl SummaryCounts {
+impl Deployments {
     /// Returns a deployment's index, inserting it if necessary.
     fn deployment_index(&mut self, name: &str, template: &str, is_file: bool) -> usize {
-        let full = self.deployments.len() >= MAX_ROWS;
+        let full = self.list.len() >= MAX_ROWS;
         let at = match self.index.get(name) {
             Some(at) => *at,
             None if full && let Some(at) = self.index.get(OTHERS) => *at,
             None => {
                 let (name, template) = if full { (OTHERS, "") } else { (name, template) };
-                self.deployments.push(DeploymentCounts {
+                self.list.push(DeploymentCounts {
                     name: name.into(),
                     template: template.into(),
                     is_file: is_file && !full,
                     ..DeploymentCounts::default()
                 });
-                self.index.insert(name.into(), self.deployments.len() - 1);
-                self.deployments.len() - 1
+                self.index.insert(name.into(), self.list.len() - 1);
+                self.list.len() - 1
             }
         };
-        self.deployments[at].seen = true;
+        self.list[at].seen = true;
         at
     }
 
@@ -169,53 +163,41 @@ impl SummaryCounts {
         match origin.counted_as() {
             Some(name) if let Some([namespace, ..]) = origin.pod() => {
                 let at = self.deployment_index(&scoped_name(Some(namespace), name), template, false);
-                self.deployments[at].set_namespace(namespace.len());
+                self.list[at].set_namespace(namespace.len());
                 at
             }
             Some(name) => self.deployment_index(name, template, false),
             None => self.deployment_index(batch.partition.server_name(), template, true),
         }
     }
+}
 
-    /// Returns a tool's index within a deployment, inserting it if necessary.
-    fn tool_index(&mut self, deployment: usize, name: &[u8]) -> usize {
-        let full = self.tools >= MAX_ROWS;
-        let deployment = &mut self.deployments[deployment];
-        match deployment.index.get(name) {
-            Some(at) => *at,
-            None if full && let Some(at) = deployment.index.get(OTHERS.as_bytes()) => *at,
-            None => {
-                self.tools += 1;
-                let name = if full { OTHERS.as_bytes() } else { name };
-                deployment.tools.push(ToolRow { name: name.into(), ..ToolRow::default() });
-                deployment.index.insert(name.into(), deployment.tools.len() - 1);
-                deployment.tools.len() - 1
-            }
-        }
-    }
-
-    /// Adds the counts of `from` and resets them. Its keys stay, so that the next batch does not allocate.
+impl SummaryCounts {
+    /// Adds the counts of `from` and resets them. Its keys stay unless they are many, so that the next batch does not allocate.
     fn drain_from(&mut self, from: &mut SummaryCounts) {
-        for theirs in from.deployments.iter_mut().filter(|theirs| theirs.seen) {
+        for theirs in from.deployments.list.iter_mut().filter(|theirs| theirs.seen) {
             theirs.seen = false;
-            let index = self.deployment_index(&theirs.name, &theirs.template, theirs.is_file);
-            let mine = &mut self.deployments[index];
+            let index = self.deployments.deployment_index(&theirs.name, &theirs.template, theirs.is_file);
+            let mine = &mut self.deployments.list[index];
             mine.set_namespace(theirs.namespace_len);
             mine.evidence.merge(std::mem::take(&mut theirs.evidence));
             for (mine, theirs) in mine.levels.iter_mut().zip(&mut theirs.levels) {
                 *mine += std::mem::take(theirs);
             }
-            for ToolRow { name, counts } in &mut theirs.tools {
-                if counts.calls + counts.errors() + counts.durations.count() == 0 {
-                    continue;
-                }
-                let at = self.tool_index(index, name);
-                let mine = &mut self.deployments[index].tools[at].counts;
-                mine.calls += std::mem::take(&mut counts.calls);
-                mine.failures += std::mem::take(&mut counts.failures);
-                mine.rejected += std::mem::take(&mut counts.rejected);
-                mine.durations.merge(&mut counts.durations);
+            theirs.merged_into = index;
+        }
+
+        for TallyRow { group, tool, value } in from.tools.rows_mut() {
+            if value.calls + value.errors() + value.durations.count() > 0 {
+                let mine = self.tools.entry(from.deployments.list[*group].merged_into, tool);
+                mine.append(value);
+                mine.durations.merge(&mut value.durations);
+                *value =
+                    ToolCounts { durations: std::mem::take(&mut value.durations), ..ToolCounts::default() };
             }
+        }
+        if from.tools.rows().len() > MAX_ROWS {
+            from.tools = CallTally::default();
         }
     }
 }
@@ -234,12 +216,12 @@ impl Summary {
         }
     }
 
-    fn absorb_levels(&self, counts: &mut SummaryCounts, batch: &Batch) {
+    fn absorb_levels(&self, counts: &mut Deployments, batch: &Batch) {
         let mut indices = vec![None; batch.origins.len()];
         for row in batch.rows.iter().filter(|row| row.alive() && !row.flags.has(RowFlags::EMITTED)) {
             let origin = usize::from(row.origin);
             let index = *indices[origin].get_or_insert_with(|| counts.deployment_for_origin(batch, origin));
-            counts.deployments[index].levels[row.level.map_or(0, |level| level as usize)] += 1;
+            counts.list[index].levels[row.level.map_or(0, |level| level as usize)] += 1;
         }
     }
 }
@@ -247,42 +229,34 @@ impl Summary {
 impl Reducer for Summary {
     type Delta = SummaryCounts;
 
-    fn absorb(&self, scratch: &mut SummaryCounts, batch: &Batch) {
+    fn absorb(&self, SummaryCounts { deployments, tools }: &mut SummaryCounts, batch: &Batch) {
         if self.settings.levels {
-            self.absorb_levels(scratch, batch);
+            self.absorb_levels(deployments, batch);
         } else if !batch.rows.is_empty() || batch.counts.read > 0 {
             // List deployments without tool calls too.
             for origin in 0..batch.origins.len() {
-                scratch.deployment_for_origin(batch, origin);
+                deployments.deployment_for_origin(batch, origin);
             }
         }
         if !self.settings.tools {
             return;
         }
         for calls in &batch.calls {
-            let index = scratch.deployment_for_origin(batch, usize::from(calls.origin));
-            scratch.deployments[index].evidence.report(calls.shows);
+            let index = deployments.deployment_for_origin(batch, usize::from(calls.origin));
+            deployments.list[index].evidence.report(calls.shows);
         }
-        let mut plain = Vec::new();
         let mut indices = vec![None; batch.origins.len()];
-        // Stages write each name once per batch, so its span serves as the cache key.
-        let mut cache = [(0, Span::EMPTY, (0, 0)); 1 << NAME_CACHE_BITS];
-        for_each_tool_event(batch, |event| {
-            let origin = batch.rows[event.index].origin;
-            let span = if let Cell::Text(span) = event.name { span } else { Span::EMPTY };
-            let slot = &mut cache[span.cache_slot(NAME_CACHE_BITS)];
-            if (slot.0, slot.1) != (origin, span) || span.is_empty() {
-                let at = usize::from(origin);
-                let index = *indices[at].get_or_insert_with(|| scratch.deployment_for_origin(batch, at));
-                let name = event.tool(batch, &mut plain);
-                let tool = scratch.tool_index(index, &name[..name.len().min(MAX_TOOL_NAME_BYTES)]);
-                *slot = (origin, span, (index, tool));
-            }
-            let (index, tool) = slot.2;
-            let deployment = &mut scratch.deployments[index];
-            deployment.tools[tool].counts.add(&event);
-            deployment.evidence.observe(&event);
-        });
+        tools.count(
+            batch,
+            |event| {
+                let origin = usize::from(batch.rows[event.index].origin);
+                let index =
+                    *indices[origin].get_or_insert_with(|| deployments.deployment_for_origin(batch, origin));
+                deployments.list[index].evidence.observe(event);
+                Some(index)
+            },
+            |row, event| row.value.add(event),
+        );
     }
 
     fn merge(&self, into: &mut SummaryCounts, from: &mut SummaryCounts) {

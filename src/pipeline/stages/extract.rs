@@ -7,13 +7,14 @@
 //! * Results come from messages and fields, never from arrival times. Those only limit the wait of a response.
 //! * A record without any of the [`prefilter`]'s literals yields nothing and changes no state, unless it is a received
 //!   span, or from an export or a desktop client's log.
-//! * Records exported by mcpp already contain the results and are left unchanged.
+//! * Records exported by mcpp already contain the counts. Only [`outcomes`] may complete them.
 
 mod call_line;
 pub mod correlation;
 pub mod custom_rule;
 pub mod duration;
 mod exported_calls;
+pub mod fault_rules;
 mod js_object;
 pub mod json_rpc;
 mod mounted;
@@ -21,6 +22,7 @@ mod nested_fields;
 pub mod observation;
 pub mod otel;
 mod outcome_words;
+mod outcomes;
 mod own_export;
 pub mod phrases;
 mod pod_repeats;
@@ -720,6 +722,7 @@ impl Extract {
         leave_coverage_to_observer(batch);
         pod_repeats::reconcile(batch, &mut walk.synthetic, &state.names);
         synthetic_events::insert(batch, walk.synthetic, &mut walk.writer, &state.names);
+        state.pasts.judge(batch, 0, &mut |batch, word| walk.writer.word(batch, word));
     }
 }
 
@@ -742,6 +745,7 @@ impl Scan for Extract {
             Field::TOOL_NAME,
             Field::TOOL_CALL,
             Field::TOOL_ERROR,
+            Field::TOOL_FAULT,
             Field::TOOL_DURATION,
             Field::TOOL_END,
             Field::TOOL_ERROR_TEXT,
@@ -805,7 +809,9 @@ impl Scan for Extract {
         leave_coverage_to_observer(batch);
         synthetic.sort_by_key(|made| made.record.key);
         pod_repeats::reconcile(batch, &mut synthetic, &state.names);
-        synthetic_events::insert(batch, synthetic, &mut OutcomeWriter::default(), &state.names);
+        let mut writer = OutcomeWriter::default();
+        synthetic_events::insert(batch, synthetic, &mut writer, &state.names);
+        state.pasts.judge(batch, at, &mut |batch, word| writer.word(batch, word));
     }
 
     fn narrow(&mut self, need: &Arc<FieldNeed>) {

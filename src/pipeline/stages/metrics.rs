@@ -43,7 +43,7 @@ pub(super) use definition::{MAX_VALUE_BYTES, truncate};
 use deployment_labels::DeploymentLabels;
 use series::{SeriesRow, SeriesTable, SeriesValue, values};
 use settings::{MeterSettings, MetricsSettings};
-use tool_metrics::{DeploymentTools, SIGNALS};
+use tool_metrics::{DeploymentTools, NEEDED_SIGNALS, SIGNALS};
 
 /// `metrics`
 pub const KIND: StageKind = StageKind {
@@ -141,7 +141,7 @@ impl Metrics {
                 let deployment = values(&row.key).next().and_then(|name| counts.deployments.get(name));
                 // A tool with errors or durations was called, so its call count is unknown rather than 0.
                 let has_other_signals = || row.cells[1..].iter().any(|cell| !cell.is_empty());
-                deployment.is_some_and(|deployment| deployment.covered[CallSignal::ALL[meter]])
+                deployment.is_some_and(|deployment| deployment.covered[NEEDED_SIGNALS[meter]])
                     && (meter > 0 || !has_other_signals())
             };
             let is_empty = row.cells[meter].is_empty();
@@ -463,7 +463,9 @@ impl Aggregator for Metrics {
             let mut in_flight =
                 tool_metrics::in_flight(total.deployments.iter().map(|(name, one)| (&**name, one)), rows);
             let mut relayed = relay_metrics::families(&total.relayed);
-            for family in families.iter_mut().take(SIGNALS.len()).chain(&mut in_flight).chain(&mut relayed) {
+            for family in
+                families.iter_mut().take(NEEDED_SIGNALS.len()).chain(&mut in_flight).chain(&mut relayed)
+            {
                 self.add_deployment_labels(total, family);
             }
             families.extend(in_flight.into_iter().chain(relayed));

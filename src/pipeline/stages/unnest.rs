@@ -43,7 +43,8 @@ const MAX_BATCH_BYTES: usize = 256 << 20;
 const PART_BYTES: usize = 4 << 20;
 
 /// The fields that count a call. Only the first copy has them.
-const COUNTED: [Field; 4] = [Field::TOOL_CALL, Field::TOOL_ERROR, Field::TOOL_DURATION, Field::TOOL_END];
+const COUNTED: [Field; 5] =
+    [Field::TOOL_CALL, Field::TOOL_ERROR, Field::TOOL_FAULT, Field::TOOL_DURATION, Field::TOOL_END];
 
 /// Makes one event of each element of a list, each with its own stable id. Without `as`, the element is named like the last
 /// part of the field. Put it after `extract` and `redact`, which need the whole record. An event passes unchanged if its list

@@ -6,11 +6,15 @@ use regex::bytes::Regex;
 use serde::{Deserialize, Serialize};
 use unicode_width::UnicodeWidthStr;
 
+use crate::base::event::tool_calls::{ERROR_MARK, NO_ERROR_TEXT};
 use crate::base::event::{Event, Field, Value};
 use crate::base::lexer::escape::unescape_into;
 use crate::base::text::template::write_value;
 
 use super::{ONE_LINE, ToolSummary, blank_controls, clean, duration, failure_reason, mark, write_header};
+
+/// The words for a failure that has no text for a relay to log.
+pub const NO_TEXT: &str = "no text";
 
 /// Columns that tool names are padded to.
 const NAME_WIDTH: usize = 16;
@@ -60,6 +64,23 @@ pub fn http_status(event: &Event<'_>) -> Option<u16> {
     str::from_utf8(&text).ok()?.parse().ok()
 }
 
+/// The reason of a failure whose record has no text. It is empty for a tool's error, unless the record says more about it.
+pub fn describe_class(event: &Event<'_>, class: &str) -> String {
+    let has = |key: &str| event.batch.own_value(event.row(), key.as_bytes()) != Value::Missing;
+    let details = [
+        http_status(event)
+            .filter(|status| *status >= 300 && class != "tool")
+            .map(|status| format!("HTTP {status}")),
+        has(ERROR_MARK).then(|| "no isError, but its result reads like an error".to_owned()),
+        has(NO_ERROR_TEXT).then(|| NO_TEXT.to_owned()),
+    ];
+    match Vec::from_iter(details.into_iter().flatten()).join(", ") {
+        details if !details.is_empty() => format!("{class} ({details})"),
+        _ if class == "tool" => String::new(),
+        _ => class.to_owned(),
+    }
+}
+
 impl CallLine {
     /// Collects the facts of one record.
     pub fn from_event(event: &Event<'_>) -> CallLine {
@@ -71,17 +92,14 @@ impl CallLine {
         let (name, error, end) = (text(Field::TOOL_NAME), text(Field::TOOL_ERROR), text(Field::TOOL_END));
         let (counts_error, ended) = (!error.is_empty(), !end.is_empty());
         let class = if counts_error { error } else { end };
-        let failed = !matches!(&*class, "" | "ok");
+        let failed = !matches!(&*class, "" | "ok" | "unknown");
         let counts_call = event.batch.value(event.index, Field::TOOL_CALL) == Value::Bool(true);
         let tool = ToolSummary::from_event(event);
         let duration = tool.as_ref().and_then(|tool| tool.duration);
         let mut reason =
             tool.filter(|_| failed).map(|tool| failure_reason::find(event, &tool)).unwrap_or_default();
-        if failed && reason.is_empty() && class != "tool" {
-            reason = match http_status(event).filter(|status| *status >= 300) {
-                Some(status) => format!("{class} (HTTP {status})"),
-                None => class,
-            };
+        if failed && reason.is_empty() {
+            reason = describe_class(event, &class);
         }
         // An unnamed duration alone is the transport's, and does not imply success.
         let answered = ended && !counts_call || duration.is_some() && (counts_call || !name.is_empty());

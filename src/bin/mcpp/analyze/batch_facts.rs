@@ -8,18 +8,17 @@ use super::error_text::ErrorText;
 use super::history::{ContainerEvent, LineKind};
 use super::sessions::loops::ComparableCalls;
 use super::timeline::{TimeSpan, Timeline};
-use mcpp::base::event::{Batch, Cell, Event, Level, NO_TIME, Nanos, RowFlags, SharedOrigin};
+use mcpp::base::event::{Batch, Event, Fault, Level, NO_TIME, Nanos, RowFlags, SharedOrigin};
 use mcpp::base::text::human::failure_reason;
+use mcpp::mcp::calls::access_log::{AccessCounts, PostRequest};
 use mcpp::mcp::calls::conversation::{Conversation, for_each_relay_line};
 use mcpp::mcp::calls::counter::error_line_has_level;
 use mcpp::mcp::calls::event_values::event_time;
 use mcpp::mcp::calls::failure_evidence::{Entry, for_each_entry};
 use mcpp::mcp::calls::signal_evidence::SignalEvidence;
-use mcpp::mcp::calls::tool_events::{ToolEvent, for_each_tool_event};
+use mcpp::mcp::calls::tally::{CallTally, tool_key};
+use mcpp::mcp::calls::tool_events::ToolEvent;
 use mcpp::mcp::desktop::is_client_log;
-
-/// Tool names are truncated to this length.
-pub(super) const MAX_TOOL_NAME_BYTES: usize = 256;
 
 /// What one batch adds to the totals.
 #[derive(Default)]
@@ -31,7 +30,10 @@ pub struct BatchFacts {
     pub(super) times: Timeline<TimeSpan>,
     pub(super) damaged: u64,
     pub(super) gaps: u64,
-    pub(super) calls: Vec<CallFact>,
+    /// The groups are the origins.
+    pub(super) calls: CallTally<Vec<CallFact>>,
+    /// The requests in access logs, with their origins and times.
+    pub(super) requests: Vec<(usize, Nanos, AccessCounts)>,
     pub(super) comparable_calls: ComparableCalls,
     pub(super) errors: Vec<ErrorFact>,
     /// Lines on stderr without a level: origin, time and text.
@@ -41,7 +43,7 @@ pub struct BatchFacts {
     pub(super) events: Vec<(usize, ContainerEvent)>,
     /// The lines of a desktop client's log, with their origins.
     pub(super) client_lines: Vec<(usize, ClientLine)>,
-    /// All tool names, and the whole texts of the errors.
+    /// The tool names and the whole texts of the errors.
     pub(super) texts: Vec<u8>,
 }
 
@@ -59,8 +61,6 @@ pub(super) struct OriginFacts {
 }
 
 pub(super) struct CallFact {
-    pub(super) origin: usize,
-    pub(super) tool: Range<usize>,
     pub(super) time: Option<Nanos>,
     pub(super) event: ToolEvent,
 }
@@ -71,7 +71,8 @@ pub(super) struct ErrorFact {
     pub(super) origin: usize,
     pub(super) tool: Range<usize>,
     pub(super) time: Option<Nanos>,
-    pub(super) is_failed_call: bool,
+    /// Set for a failed call.
+    pub(super) fault: Option<Fault>,
     /// Whether it is a relay's line.
     pub(super) is_relayed: bool,
     /// Set if it may explain an exit.
@@ -93,17 +94,26 @@ impl BatchFacts {
             self.origins[base + usize::from(calls.origin)].evidence.report(calls.shows);
         }
         let (times, errors) = self.add_rows(batch, base);
-        let (mut failed, mut scratch) = (Vec::new(), Vec::new());
-        for_each_tool_event(batch, |event| {
-            let origin = base + usize::from(batch.rows[event.index].origin);
-            self.origins[origin].evidence.observe(&event);
-            let name = event.tool(batch, &mut scratch);
-            self.comparable_calls.add(batch, &event, name);
-            let tool = self.push_name(name);
-            let time = Some(times[event.index]).filter(|time| *time != NO_TIME);
-            self.calls.push(CallFact { origin, tool, time, event });
-            failed.extend(event.error.map(|_| event.index));
-        });
+        let mut failed = Vec::new();
+        self.calls.count(
+            batch,
+            |event| {
+                let origin = base + usize::from(batch.rows[event.index].origin);
+                self.origins[origin].evidence.observe(event);
+                Some(origin)
+            },
+            |row, event| {
+                self.comparable_calls.add(batch, event, &row.tool);
+                row.value.push(CallFact {
+                    time: Some(times[event.index]).filter(|time| *time != NO_TIME),
+                    event: *event,
+                });
+                failed.extend(event.fault.map(|fault| (event.index, fault)));
+            },
+        );
+        if PostRequest::may_be_in(batch) {
+            self.add_requests(batch, base, &times);
+        }
         let mut relayed = Vec::new();
         for_each_relay_line(batch, |line| {
             relayed.push(line.index);
@@ -111,15 +121,16 @@ impl BatchFacts {
             origin.conversation.get_or_insert_default().add(&line);
         });
         let first_error = self.errors.len();
-        let others = errors.iter().filter(|index| failed.binary_search(index).is_err());
-        for (index, is_failed_call) in
-            failed.iter().map(|at| (*at, true)).chain(others.map(|at| (*at, false)))
+        let others =
+            errors.iter().filter(|index| failed.binary_search_by_key(*index, |(at, _)| *at).is_err());
+        for (index, fault) in
+            failed.iter().map(|(at, fault)| (*at, Some(*fault))).chain(others.map(|at| (*at, None)))
         {
             self.add_error(
                 &Event { batch, index },
                 base + usize::from(batch.rows[index].origin),
                 times[index],
-                is_failed_call,
+                fault,
                 relayed.binary_search(&index).is_ok(),
             );
         }
@@ -135,18 +146,28 @@ impl BatchFacts {
         });
     }
 
-    /// Empties the facts, and keeps their largest buffers. The next times get buckets of length `step`.
+    /// Empties the facts, and keeps their largest buffer. The next times get buckets of length `step`.
     pub(super) fn reset(&mut self, step: Nanos) {
-        let (mut calls, mut texts) = (std::mem::take(&mut self.calls), std::mem::take(&mut self.texts));
-        calls.clear();
+        let mut texts = std::mem::take(&mut self.texts);
         texts.clear();
-        *self = BatchFacts { times: Timeline::new(step), calls, texts, ..BatchFacts::default() };
+        *self = BatchFacts { times: Timeline::new(step), texts, ..BatchFacts::default() };
+    }
+
+    fn add_requests(&mut self, batch: &Batch, base: usize, times: &[Nanos]) {
+        for index in batch.alive() {
+            let row = &batch.rows[index];
+            let Some(request) = PostRequest::parse(batch.text.stored(row.raw)) else { continue };
+            let counts = AccessCounts::of(request, times[index]);
+            if !counts.is_empty() {
+                self.requests.push((base + usize::from(row.origin), times[index], counts));
+            }
+        }
     }
 
     /// Stores a tool's name.
     fn push_name(&mut self, name: &[u8]) -> Range<usize> {
         let start = self.texts.len();
-        self.texts.extend_from_slice(&name[..name.len().min(MAX_TOOL_NAME_BYTES)]);
+        self.texts.extend_from_slice(tool_key(name));
         start..self.texts.len()
     }
 
@@ -203,35 +224,20 @@ impl BatchFacts {
         event: &Event<'_>,
         origin: usize,
         time: Nanos,
-        is_failed_call: bool,
+        fault: Option<Fault>,
         is_relayed: bool,
     ) {
         let mut scratch = Vec::new();
-        let named = ToolEvent {
-            index: event.index,
-            name: Cell::Missing,
-            is_call: false,
-            error: None,
-            duration: None,
-        };
+        let named = ToolEvent::uncounted(event.index);
         let tool = self.push_name(named.tool(event.batch, &mut scratch));
         let text = ErrorText::from_event(event, is_relayed, &mut self.texts);
         let line = error_line_has_level(event.row()).map(|has_level| match has_level {
             false => LineKind::Stderr,
-            true if is_failed_call => LineKind::FailedCall,
+            true if fault.is_some() => LineKind::FailedCall,
             true if text.has_traceback || event.row().level == Some(Level::Fatal) => LineKind::Crash,
             true => LineKind::Error,
         });
         let time = (time != NO_TIME).then_some(time);
-        self.errors.push(ErrorFact {
-            row: event.index,
-            origin,
-            tool,
-            time,
-            is_failed_call,
-            is_relayed,
-            line,
-            text,
-        });
+        self.errors.push(ErrorFact { row: event.index, origin, tool, time, fault, is_relayed, line, text });
     }
 }

@@ -1,4 +1,4 @@
-//! The parts of a report that only a relay's lines show.
+//! The parts of a report that only a relay's lines or an access log show.
 
 use std::cmp::Reverse;
 
@@ -6,17 +6,19 @@ use super::report::{ClientRow, Report, RequestRow, StartProblem, Timestamp, Tool
 use super::totals::{Server, Totals};
 use mcpp::base::event::DAY;
 use mcpp::base::sorting::SharedSort as _;
+use mcpp::mcp::calls::access_log::AccessFailures;
 use mcpp::mcp::calls::conversation::starts::Problem;
 use mcpp::mcp::calls::tool_lists::{KnownLists, estimated_tokens};
 
 /// Adds them to a report that has its redeploys.
 pub(super) fn add_to(report: &mut Report, totals: &Totals) {
-    let mut servers = Vec::from_iter(&totals.servers);
-    servers.shared_sort_by_key(|server| &server.name);
-    for server in servers {
+    let mut servers = Vec::from_iter(totals.servers.iter().enumerate());
+    servers.shared_sort_by_key(|(_, server)| &server.name);
+    for (at, server) in servers {
         add_problems(report, server);
         add_counts(report, server);
-        add_tools(report, server);
+        add_access_log(report, server);
+        add_tools(report, server, |name| totals.tools.get(at, name.as_bytes()).is_some());
     }
     report.start_problems.shared_sort_by_key(|row| (row.is_over, Reverse(row.last)));
     report.requests.shared_sort_by_key(|row| Reverse((row.errors, row.requests)));
@@ -53,6 +55,7 @@ fn add_counts(report: &mut Report, server: &Server) {
             errors: own.failures,
             p50_ms: milliseconds(0.5),
             p95_ms: milliseconds(0.95),
+            status: None,
         }
     }));
     report.clients.extend(counts.named_clients().map(|(name, own)| ClientRow {
@@ -64,11 +67,28 @@ fn add_counts(report: &mut Report, server: &Server) {
     }));
 }
 
-fn add_tools(report: &mut Report, server: &Server) {
+/// Without a relay, only the server's access log shows its failed requests.
+fn add_access_log(report: &mut Report, server: &Server) {
+    let relayed = &server.conversation.counts;
+    let windows = server.access.iter().flat_map(|access| access.buckets()).copied();
+    let failures = AccessFailures::find(windows);
+    if failures.count() > 0 && relayed.requests.is_empty() && relayed.clients.is_empty() {
+        report.requests.push(RequestRow {
+            server: server.name.clone(),
+            method: "POST /mcp".to_owned(),
+            requests: failures.count() + failures.answered,
+            errors: failures.count(),
+            status: failures.latest.map(|(_, status)| status),
+            p50_ms: None,
+            p95_ms: None,
+        });
+    }
+}
+
+fn add_tools(report: &mut Report, server: &Server, is_called: impl Fn(&str) -> bool) {
     let listings = &server.conversation.listings;
     report.tool_lists.extend(listings.latest().map(|list| {
-        let mut unused =
-            Vec::from_iter(list.0.iter().filter(|(name, _)| !server.tools.contains_key(name.as_bytes())));
+        let mut unused = Vec::from_iter(list.0.iter().filter(|(name, _)| !is_called(name)));
         unused.shared_sort_by_key(|(_, tool)| Reverse(tool.size));
         ToolListRow {
             server: server.name.clone(),

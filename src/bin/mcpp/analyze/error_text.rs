@@ -6,7 +6,7 @@ use mcpp::base::event::{Cell, Event, Field, Value};
 use mcpp::base::lexer::short_text::lossy_str;
 use mcpp::base::lexer::{error_words, literals, traceback};
 use mcpp::base::text::human::failure_reason::{Exception, FailedRequest};
-use mcpp::base::text::human::{clean, failure_reason};
+use mcpp::base::text::human::{clean, describe_class, failure_reason};
 use mcpp::base::text::template::write_value;
 use mcpp::mcp::calls::causes::{cached_mask, is_class};
 
@@ -106,6 +106,12 @@ fn fallback_reason(event: &Event<'_>, is_relayed: bool, whole: &str) -> String {
             failure_reason::truncated(&clean(class, true))
         }
         Value::Missing if !whole.trim().is_empty() => one_line(&error_words::of_any(whole)),
+        Value::Text(_) | Value::Escaped(_)
+            if let text = describe_class(event, "tool")
+                && !text.is_empty() =>
+        {
+            text
+        }
         _ if is_relayed => NO_RELAYED_REASON.to_owned(),
         Value::Missing => "no message".to_owned(),
         _ => "no reason in the call's record".to_owned(),

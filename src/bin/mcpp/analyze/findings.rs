@@ -9,18 +9,22 @@ use super::report::{
 };
 use super::sessions::SessionError;
 use super::timeline::TimeSpan;
-use super::totals::{CallCell, ErrorKey, Tool, Totals};
+use super::totals::{CallCell, ErrorKey, ErrorKind, FOLDED, Tool, Totals};
 use super::{conversation, failure_account, lifecycle};
 use crate::watch::health::Thresholds;
 use mcpp::base::event::{DAY, HOUR, Level, Nanos};
 use mcpp::base::lexer::pattern;
 use mcpp::base::sorting::{IntoMap as _, SharedSort as _};
 use mcpp::base::text::human::clean;
+use mcpp::mcp::calls::causes::is_unanswered;
 use mcpp::mcp::calls::counts::Merge as _;
 use mcpp::mcp::calls::tool_lists::estimated_tokens;
 
 /// Records that are further than this from the others have a wrong time.
 const MAX_PAUSE: Nanos = 366 * DAY;
+
+/// An error with this many words has one cause, wherever it is raised.
+const MIN_SPECIFIC_WORDS: usize = 3;
 
 /// A rise in failures needs this many calls before it, and this many failures more than the earlier rate predicts.
 const MIN_CALLS_BEFORE: u64 = 20;
@@ -42,9 +46,11 @@ pub fn to_report(mut totals: Totals, mut earlier: Option<(&str, Totals)>) -> Rep
     ));
     let (exits, crash_loops, changes) = lifecycle::findings(&mut totals);
     let patterns = patterns([&totals].into_iter().chain(earlier.as_ref().map(|(_, earlier)| earlier)));
-    let groups = error_groups(&totals, &patterns);
+    let shared =
+        shared_causes([&totals].into_iter().chain(earlier.as_ref().map(|(_, earlier)| earlier)), &patterns);
+    let groups = error_groups(&totals, &patterns, &shared);
     let compare = earlier.as_ref().map(|(against, earlier)| {
-        let (before, records) = (error_groups(earlier, &patterns), earlier.records());
+        let (before, records) = (error_groups(earlier, &patterns, &shared), earlier.records());
         let only = |own: &Groups<'_>, other: &Groups<'_>| {
             by_count(own.iter().filter(|(key, _)| !other.contains_key(*key)).map(|(_, group)| group.clone()))
         };
@@ -110,8 +116,7 @@ impl Totals {
 
     /// Each tool with its server's index, in no particular order.
     fn tools(&self) -> impl Iterator<Item = (usize, &[u8], &Tool)> {
-        let servers = self.servers.iter().enumerate();
-        servers.flat_map(|(at, server)| server.tools.iter().map(move |(name, tool)| (at, &**name, &**tool)))
+        self.tools.rows().iter().map(|row| (row.group, &*row.tool, &row.value))
     }
 }
 
@@ -168,8 +173,12 @@ fn tool_rows(totals: &Totals) -> Vec<ToolRow> {
             tool: tool_name(name),
             calls,
             errors,
+            caller_errors: errors.map(|_| counts.caller_errors()),
+            unknown: Some(counts.unknown).filter(|count| *count > 0),
             // The start of a period may separate a failure from its call.
-            error_rate: errors.zip(calls).map(|(errors, calls)| (errors as f64 / calls as f64).min(1.0)),
+            error_rate: errors
+                .zip(Some(counts.ended()).filter(|calls| *calls > 0))
+                .map(|(errors, calls)| (errors as f64 / calls as f64).min(1.0)),
             p50_ms: durations.percentile(50.0).map(milliseconds),
             p95_ms: durations.percentile(95.0).map(milliseconds),
             p99_ms: durations.percentile(99.0).map(milliseconds),
@@ -208,16 +217,61 @@ fn patterns<'a>(periods: impl Iterator<Item = &'a Totals>) -> Patterns<'a> {
     patterns
 }
 
-fn error_groups<'a>(totals: &'a Totals, patterns: &Patterns<'_>) -> Groups<'a> {
+/// The servers and patterns of the causes for which several tools fail.
+type SharedCauses<'a> = BTreeSet<(&'a str, &'a str)>;
+
+/// Whether errors say why their tool has failed, by the server's fault.
+fn has_cause(key: &ErrorKey, kind: &ErrorKind) -> bool {
+    !key.tool.is_empty()
+        && key.mask != FOLDED
+        && (!kind.is_bare || is_unanswered(&key.mask))
+        && 2 * kind.of_callers <= kind.count
+}
+
+fn shared_causes<'a>(
+    periods: impl Iterator<Item = &'a Totals>,
+    patterns: &'a Patterns<'a>,
+) -> SharedCauses<'a> {
+    let mut shared = SharedCauses::new();
+    for server in periods.flat_map(|totals| &totals.servers) {
+        let mut keys = BTreeMap::<&str, Vec<&ErrorKey>>::new();
+        for (key, _) in server.errors.iter().filter(|(key, kind)| has_cause(key, kind)) {
+            keys.entry(&patterns[&(&*server.name, &*key.mask)]).or_default().push(key);
+        }
+        for (pattern, keys) in keys {
+            // `KeyError: <*>` in two places is two mistakes.
+            let is_specific =
+                pattern.split(' ').filter(|word| !word.contains("<*>")).count() >= MIN_SPECIFIC_WORDS;
+            let has_one_place = keys.iter().all(|key| key.frame == keys[0].frame);
+            if keys.iter().any(|key| key.tool != keys[0].tool) && (is_specific || has_one_place) {
+                shared.insert((&server.name, pattern));
+            }
+        }
+    }
+    shared
+}
+
+fn error_groups<'a>(totals: &'a Totals, patterns: &Patterns<'_>, shared: &SharedCauses<'_>) -> Groups<'a> {
     let mut merged = BTreeMap::<_, Vec<_>>::new();
     for server in &totals.servers {
         for (key, kind) in &server.errors {
             let mask = patterns[&(&*server.name, &*key.mask)].clone();
-            merged.entry((&*server.name, ErrorKey { mask, ..key.clone() })).or_default().push(kind);
+            let own = if shared.contains(&(&*server.name, &*mask)) {
+                ErrorKey { mask, tool: Vec::new(), frame: None }
+            } else {
+                ErrorKey { mask, ..key.clone() }
+            };
+            merged.entry((&*server.name, own)).or_default().push((key, kind));
         }
     }
     let mut groups = Groups::new();
-    for ((server, key), kinds) in merged {
+    for ((server, key), members) in merged {
+        let (keys, kinds): (Vec<&ErrorKey>, Vec<&ErrorKind>) = members.into_iter().unzip();
+        let names = keys.iter().map(|key| &key.tool).chain(kinds.iter().flat_map(|kind| &kind.comes_with));
+        let mut tools = Vec::from_iter(BTreeSet::from_iter(names.filter_map(|name| tool_name(name))));
+        let tool = tool_name(&key.tool).or_else(|| if tools.len() == 1 { tools.pop() } else { None });
+        let frames = BTreeSet::from_iter(keys.iter().filter_map(|key| key.frame.as_ref()));
+
         let (mut span, mut series) = (TimeSpan::default(), BTreeMap::new());
         for kind in &kinds {
             span.merge(kind.span);
@@ -229,13 +283,14 @@ fn error_groups<'a>(totals: &'a Totals, patterns: &Patterns<'_>) -> Groups<'a> {
         let example = kinds.iter().map(|kind| &kind.example).min();
         let group = ErrorGroup {
             server: server.to_owned(),
-            tool: tool_name(&key.tool),
+            tools: if tool.is_some() { Vec::new() } else { tools },
+            tool,
             pattern: key.mask.clone(),
             count: kinds.iter().map(|kind| kind.count).sum(),
             first: span.ends().map(|(first, _)| Timestamp(first)),
             last: span.ends().map(|(_, last)| Timestamp(last)),
             example: example.map(|(_, text)| clean(text.as_bytes(), false).into_owned()).unwrap_or_default(),
-            frame: key.frame.clone(),
+            frame: frames.first().filter(|_| frames.len() == 1).map(|frame| (*frame).clone()),
             series: series.into_iter().collect(),
         };
         groups.insert((server, key), group);

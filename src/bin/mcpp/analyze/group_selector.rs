@@ -1,12 +1,12 @@
 //! Finds the records of one of a report's error groups again.
 
-use super::batch_facts::MAX_TOOL_NAME_BYTES;
 use super::error_text::ErrorText;
 use super::totals::FOLDED;
 use mcpp::base::event::{Event, Field, Level, Value};
 use mcpp::base::lexer::pattern;
 use mcpp::base::text::template::write_value;
 use mcpp::mcp::calls::conversation::is_relay_logger;
+use mcpp::mcp::calls::tally::tool_key;
 
 /// The key of an [`ErrorGroup`](super::report::ErrorGroup) within its server.
 #[derive(Clone, Debug)]
@@ -31,13 +31,16 @@ impl GroupSelector {
 
         let mut tool = Vec::new();
         write_value(batch.value(index, Field::TOOL_NAME), &mut tool);
-        tool.truncate(MAX_TOOL_NAME_BYTES);
-        if String::from_utf8_lossy(&tool) != self.tool.as_deref().unwrap_or_default() {
+        // A group without a tool may be that of several, whose frames differ.
+        let is_shared = self.tool.is_none() && self.pattern != FOLDED && !tool.is_empty();
+        if !is_shared && String::from_utf8_lossy(tool_key(&tool)) != self.tool.as_deref().unwrap_or_default()
+        {
             return false;
         }
 
         let text =
             ErrorText::from_event(event, is_relay_logger(batch.value(index, Field::LOGGER)), &mut Vec::new());
-        self.pattern == FOLDED || text.frame == self.frame && pattern::covers(&self.pattern, &text.mask)
+        self.pattern == FOLDED
+            || (is_shared || text.frame == self.frame) && pattern::covers(&self.pattern, &text.mask)
     }
 }

@@ -186,6 +186,12 @@ pub struct ToolRow {
     /// Its failed calls.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub errors: Option<u64>,
+    /// Those that their callers have caused.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub caller_errors: Option<u64>,
+    /// The calls whose outcome is unknown, such as tasks that no client has polled.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unknown: Option<u64>,
     /// The share of failed calls, from 0 to 1.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error_rate: Option<f64>,
@@ -282,6 +288,9 @@ pub struct RequestRow {
     pub requests: u64,
     /// The failed ones.
     pub errors: u64,
+    /// For the requests in an access log, the status of the latest failure.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub status: Option<u16>,
     /// The median duration, accurate to 5 %.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub p50_ms: Option<f64>,
@@ -352,7 +361,7 @@ pub struct CallBucket {
     pub durations: Vec<(Nanos, u64)>,
 }
 
-/// Errors of one server and tool that differ only in their values. An error is a failed call, or a record of level
+/// Errors of one server, and of one tool unless they have one cause in several, that differ only in their values. An error is a failed call, or a record of level
 /// ERROR or higher.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct ErrorGroup {
@@ -361,6 +370,9 @@ pub struct ErrorGroup {
     /// The tool.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tool: Option<String>,
+    /// The tools, if it has several.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub tools: Vec<String>,
     /// The reason, with `<*>` in place of values.
     pub pattern: String,
     /// The number of errors.

@@ -195,7 +195,8 @@ fn onset(report: &Report) -> Option<String> {
 
 fn group_cells(group: &ErrorGroup, clock: Clock) -> Vec<String> {
     let frame = group.frame.as_ref().map(|frame| format!(" ({frame})")).unwrap_or_default();
-    let subject = subject(&group.server, group.tool.as_deref());
+    let tools = (!group.tools.is_empty()).then(|| format!("{} tools", group.tools.len()));
+    let subject = subject(&group.server, group.tool.as_deref().or(tools.as_deref()));
     vec![
         subject,
         clock.range(group.first, group.last),
@@ -280,7 +281,7 @@ fn relay_sections(report: &Report) -> [Section; 6] {
             grouped(row.errors),
             p50,
             p95,
-            String::new(),
+            row.status.map(|status| format!("status {status} in its access log")).unwrap_or_default(),
         ]
     });
     let clients = report.clients.iter().map(|row| {
@@ -366,8 +367,14 @@ fn sections(report: &Report, top: usize) -> Vec<Section> {
         let images = image_change(change.image_before.as_deref(), change.image.as_deref());
         vec![change.deployment.clone(), clock.time(change.timestamp), images.unwrap_or_default()]
     });
-    let logged = report.tools.iter().filter_map(|tool| {
-        Some(vec![subject(&tool.server, tool.tool.as_deref()), tool.logged.as_ref()?.to_string()])
+    // One line for each cause.
+    let mut causes = BTreeMap::<_, Vec<&ToolRow>>::new();
+    for (tool, logged) in report.tools.iter().filter_map(|tool| Some((tool, tool.logged.as_ref()?))) {
+        causes.entry((&tool.server, &logged.text)).or_default().push(tool);
+    }
+    let logged = causes.into_iter().map(|((server, text), tools)| match tools[..] {
+        [tool] => vec![subject(server, tool.tool.as_deref()), text.clone()],
+        _ => vec![subject(server, Some(&format!("{} tools", tools.len()))), text.clone()],
     });
     let circles = report.loops.iter().map(|row| {
         let tokens = row.tokens.map_or(UNKNOWN.to_owned(), grouped);
@@ -384,7 +391,7 @@ fn sections(report: &Report, top: usize) -> Vec<Section> {
         outputs,
         tool_changes,
         tools("TOOLS, worst first", &report.tools),
-        section("LOGGED WITH THE FAILURES", &["tool", "line"], 1, logged.collect()),
+        section("LOGGED DURING THE FAILED CALLS", &["tool", "line"], 1, logged.collect()),
         section(
             "LOOPS: repeated calls with the same outcome (mcpp sessions INPUT --id ID)",
             &["tool", "sessions", "repeats", "tokens", "worst session"],

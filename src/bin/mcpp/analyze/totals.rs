@@ -19,13 +19,15 @@ use super::sessions::loops::LoopFinder;
 use super::timeline::{TimeSpan, Timeline, longer_step};
 use mcpp::base::event::compose;
 use mcpp::base::event::pod::scoped_name;
-use mcpp::base::event::{Nanos, SECOND};
+use mcpp::base::event::{Fault, Nanos, SECOND};
 use mcpp::base::metrics::Percentiles;
 use mcpp::base::wording::grouped;
+use mcpp::mcp::calls::access_log::AccessCounts;
 use mcpp::mcp::calls::conversation::Conversation;
 use mcpp::mcp::calls::counts::{DurationSummary as _, Durations, MAX_TRACKED, Merge, ToolCounts};
 use mcpp::mcp::calls::failure_evidence::{FailureEvidence, LoggedCause};
 use mcpp::mcp::calls::signal_evidence::SignalEvidence;
+use mcpp::mcp::calls::tally::CallTally;
 
 /// Containers, counting each file without deployment names as one.
 const MAX_CONTAINERS: usize = 200_000;
@@ -42,6 +44,9 @@ const MAX_CELLS: usize = 50_000;
 /// Error lines that may explain an exit, for all deployments and for one.
 const MAX_LINES: usize = 1 << 15;
 const MAX_LINES_EACH: usize = 1 << 11;
+
+/// The shortest bucket of an access log, which is that of a monitor.
+const ACCESS_STEP: Nanos = 15 * SECOND;
 
 /// The mask of the group that has the folded errors of a tool.
 pub(super) const FOLDED: &str = "(other rare errors)";
@@ -92,13 +97,14 @@ pub(super) struct Server {
     pub(super) short_name: Option<String>,
     /// Whether the name is only that of its file.
     pub(super) is_file: bool,
-    /// By name, which is empty if the log gives none.
-    pub(super) tools: FxHashMap<Box<[u8]>, Box<Tool>>,
+    /// The requests in its access log.
+    pub(super) access: Option<Timeline<AccessCounts>>,
     pub(super) errors: FxHashMap<ErrorKey, ErrorKind>,
     pub(super) conversation: Conversation,
     pub(super) client_starts: ClientStarts,
 }
 
+#[derive(Default)]
 pub(super) struct Tool {
     pub(super) counts: ToolCounts<Percentiles>,
     /// The time and reason of the latest failure.
@@ -107,13 +113,6 @@ pub(super) struct Tool {
     /// These two are known only at the [end](super::failure_account).
     pub(super) logged: Option<LoggedCause>,
     pub(super) unrelayed: u64,
-}
-
-impl Tool {
-    pub(super) fn new(step: Nanos) -> Box<Tool> {
-        let series = Timeline::new(step);
-        Box::new(Tool { counts: ToolCounts::default(), last_error: None, series, logged: None, unrelayed: 0 })
-    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -131,8 +130,12 @@ pub(super) struct ErrorKind {
     pub(super) relayed: u64,
     /// Those that count no failed call.
     pub(super) uncounted: u64,
+    /// Those that are failed calls by their callers' fault.
+    pub(super) of_callers: u64,
     /// The tools with whose failures they come, if they name none.
     pub(super) comes_with: Vec<Vec<u8>>,
+    /// The failures that the evidence ties them to.
+    pub(super) tied: u64,
     /// Whether they have none of the server's words.
     pub(super) is_bare: bool,
     pub(super) span: TimeSpan,
@@ -147,6 +150,8 @@ impl ErrorKind {
         self.count += other.count;
         self.relayed += other.relayed;
         self.uncounted += other.uncounted;
+        self.of_callers += other.of_callers;
+        self.tied = self.tied.max(other.tied);
         self.is_bare &= other.is_bare;
         self.span.merge(other.span);
         other.series.buckets().iter().for_each(|(start, count)| *self.series.at(*start) += count);
@@ -159,7 +164,6 @@ struct Sizes {
     containers: usize,
     events: usize,
     listed: usize,
-    tools: usize,
     error_kinds: usize,
     example_bytes: usize,
     cells: usize,
@@ -170,6 +174,8 @@ struct Sizes {
 pub struct Totals {
     pub(super) deployments: Vec<Deployment>,
     pub(super) servers: Vec<Server>,
+    /// The groups are the indexes of the servers.
+    pub(super) tools: CallTally<Tool>,
     /// The times of all records.
     pub(super) times: Timeline<TimeSpan>,
     pub(super) damaged: u64,
@@ -198,7 +204,7 @@ impl Totals {
             ("containers", sizes.containers, MAX_CONTAINERS),
             ("container events", sizes.events, MAX_EVENTS),
             ("tool lists and listed tools", sizes.listed, MAX_EVENTS),
-            ("tools", sizes.tools, MAX_TRACKED),
+            ("tools", self.tools.rows().len(), MAX_TRACKED),
         ];
         let exceeded = limits.into_iter().find(|(_, size, limit)| size > limit);
         exceeded.map_or(Ok(()), |(what, _, limit)| Err(TooManyGroups { what, limit }))
@@ -269,8 +275,14 @@ impl Totals {
             all.merge(*own);
             self.sizes.listed += all.listings.size();
         }
-        for call in &facts.calls {
-            self.add_call(deployment(call.origin), &facts.texts[call.tool.clone()], call);
+        for row in facts.calls.rows() {
+            self.add_calls(deployment(row.group), &row.tool, &row.value);
+        }
+        for (origin, time, counts) in facts.requests.drain(..) {
+            let access = &mut self.servers[self.deployments[deployment(origin)].server].access;
+            let access = access.get_or_insert_with(|| Timeline::new(ACCESS_STEP));
+            access.at(time).merge(counts);
+            access.limit(MAX_BUCKETS);
         }
         for error in facts.errors.drain(..) {
             self.add_error(deployment(error.origin), &facts.texts, error);
@@ -343,28 +355,28 @@ impl Totals {
         Some(at)
     }
 
-    fn add_call(&mut self, deployment: usize, name: &[u8], call: &CallFact) {
-        let (deployment, event) = (&mut self.deployments[deployment], &call.event);
-        deployment.calls += u64::from(event.is_call);
-        deployment.errors += u64::from(event.error.is_some());
-        let tools = &mut self.servers[deployment.server].tools;
-        let tool = match tools.get_mut(name) {
-            Some(tool) => tool,
-            None => {
-                self.sizes.tools += 1;
-                tools.entry(name.into()).or_insert(Tool::new(self.times.step()))
-            }
-        };
-        tool.counts.add(event);
-        let Some(time) = call.time else { return };
-        let before = tool.series.extra_buckets();
-        let cell = tool.series.at(time);
-        cell.calls += u64::from(event.is_call);
-        if event.error.is_some() {
-            cell.errors.add(time);
+    fn add_calls(&mut self, deployment: usize, name: &[u8], calls: &[CallFact]) {
+        let deployment = &mut self.deployments[deployment];
+        let tool = self.tools.entry(deployment.server, name);
+        if tool.series.step() != self.times.step() {
+            tool.series.coarsen(self.times.step());
         }
-        if let Some(duration) = event.duration.filter(|_| self.charts_durations) {
-            cell.durations.add(duration);
+
+        let before = tool.series.extra_buckets();
+        for CallFact { time, event } in calls {
+            deployment.calls += u64::from(event.is_call);
+            deployment.errors += u64::from(event.error.is_some());
+            tool.counts.add(event);
+
+            let Some(time) = *time else { continue };
+            let cell = tool.series.at(time);
+            cell.calls += u64::from(event.is_call);
+            if event.error.is_some() {
+                cell.errors.add(time);
+            }
+            if let Some(duration) = event.duration.filter(|_| self.charts_durations) {
+                cell.durations.add(duration);
+            }
         }
         self.sizes.cells += tool.series.extra_buckets() - before;
     }
@@ -376,7 +388,7 @@ impl Totals {
         }
         let is_bare = text.is_bare;
         let server = &mut self.servers[deployment.server];
-        if let Some(tool) = server.tools.get_mut(tool).filter(|_| error.is_failed_call) {
+        if let Some(tool) = self.tools.get_mut(deployment.server, tool).filter(|_| error.fault.is_some()) {
             tool.last_error = tool.last_error.take().max(Some((error.time, text.reason)));
         }
         let key = ErrorKey { tool: tool.to_vec(), mask: text.mask, frame: text.frame };
@@ -392,8 +404,9 @@ impl Totals {
             self.sizes.example_bytes -= std::mem::replace(&mut kind.example, example).1.len();
         }
         kind.count += 1;
-        kind.relayed += u64::from(error.is_failed_call && error.is_relayed);
-        kind.uncounted += u64::from(!error.is_failed_call);
+        kind.relayed += u64::from(error.fault.is_some() && error.is_relayed);
+        kind.uncounted += u64::from(error.fault.is_none());
+        kind.of_callers += u64::from(error.fault == Some(Fault::Caller));
         if let Some(time) = error.time {
             kind.span.add(time);
             let before = kind.series.extra_buckets();
@@ -412,7 +425,7 @@ impl Totals {
         ranks.sort_unstable();
         let Some(&median) = ranks.get(ranks.len() / 2) else { return };
 
-        for server in &mut self.servers {
+        for (at, server) in self.servers.iter_mut().enumerate() {
             let rare = Vec::from_iter(
                 server.errors.extract_if(|key, kind| key.mask != FOLDED && rank(key, kind) <= median),
             );
@@ -422,7 +435,7 @@ impl Totals {
                 self.sizes.example_bytes -= std::mem::take(&mut kind.example.1).len();
                 self.sizes.cells -= kind.series.extra_buckets();
 
-                let tool = if server.tools.contains_key(&key.tool[..]) { key.tool } else { Vec::new() };
+                let tool = if self.tools.get(at, &key.tool).is_some() { key.tool } else { Vec::new() };
                 let key = ErrorKey { tool, mask: FOLDED.to_owned(), frame: None };
                 if let Some(mut folded) = server.errors.remove(&key) {
                     self.sizes.cells -= folded.series.extra_buckets();
@@ -441,11 +454,11 @@ impl Totals {
         {
             self.times.coarsen(step);
             self.sizes.cells = 0;
+            for tool in self.tools.rows_mut() {
+                tool.value.series.coarsen(step);
+                self.sizes.cells += tool.value.series.extra_buckets();
+            }
             for server in &mut self.servers {
-                for tool in server.tools.values_mut() {
-                    tool.series.coarsen(step);
-                    self.sizes.cells += tool.series.extra_buckets();
-                }
                 for kind in server.errors.values_mut() {
                     kind.series.coarsen(step);
                     self.sizes.cells += kind.series.extra_buckets();

@@ -6,6 +6,7 @@ use clap::{Args, Subcommand};
 mod backtest;
 mod check;
 mod export;
+mod incidents;
 mod list;
 mod send_test;
 mod silence;
@@ -13,6 +14,7 @@ mod silence;
 const EXAMPLES: &str = "\
 Examples:
   mcpp alerts
+  mcpp alerts --since 7d
   mcpp alerts silence github/create_issue 1h
   mcpp alerts check alerts.yaml health-check.json
   mcpp alerts test alerts.yaml export.ndjson

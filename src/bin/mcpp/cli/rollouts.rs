@@ -242,7 +242,7 @@ fn trial_table(trial: &CanaryTrial) -> String {
     if trial.tools.is_empty() {
         return "no verdict: there was no call since the canary began\n".to_owned();
     }
-    let failures = |counts: &ToolCounts| format!("{} of {}", counts.errors(), counts.calls);
+    let failures = |counts: &ToolCounts| format!("{} of {}", counts.errors(), counts.ended());
     let time = |counts: &ToolCounts| p95(counts).map(duration).unwrap_or_default();
     let rows = trial.tools.iter().map(|(tool, one)| {
         let verdict = match one.verdict() {

@@ -16,6 +16,7 @@ use mcpp::base::config::{Diags, Settings};
 use mcpp::base::masking::own_secrets::OwnSecrets;
 use mcpp::pipeline::plan::PipelineText;
 use mcpp::pipeline::plan::files::{read_file, yaml_files};
+use mcpp::pipeline::stages::extract::fault_rules::{self, FaultRule};
 use mcpp::pipeline::stages::extract::program_catalog::{self, CatalogFile, Program, Sample};
 use mcpp::pipeline::stages::redact::SecretSettings;
 use mcpp::pipeline::test_runner;
@@ -28,9 +29,17 @@ struct RulesFile {
     diags: Diags,
 }
 
+/// The entries of all files.
+#[derive(Default)]
+struct Entries {
+    programs: Vec<Program>,
+    faults: Vec<FaultRule>,
+    secrets: OwnSecrets,
+}
+
 impl RulesFile {
-    /// Validates a file and appends its entries to `programs` and `secrets`.
-    fn parse(file: &PipelineText, programs: &mut Vec<Program>, secrets: &mut OwnSecrets) -> RulesFile {
+    /// Validates a file and appends its entries to those of the earlier ones.
+    fn parse(file: &PipelineText, Entries { programs, faults, secrets }: &mut Entries) -> RulesFile {
         let (mut sources, mut diags) = (SourceFiles::default(), Diags::default());
         sources.add(&file.name, &file.folder, file.text.clone());
         let is_blank = file.text.lines().all(|line| line.trim().is_empty() || line.trim().starts_with('#'));
@@ -43,6 +52,9 @@ impl RulesFile {
         let root = root.filter(|_| !diags.has_errors());
         if let Some(node) = &root {
             programs.extend(program_catalog::compile(&Settings { node, dir: &file.folder }, &mut diags));
+        }
+        if let Some(node) = root.as_ref().and_then(|root| root.get("faults")) {
+            faults.extend(fault_rules::compile(&Settings { node, dir: &file.folder }, &mut diags));
         }
         if let Some(node) = root.as_ref().and_then(|root| root.get("redact")) {
             let settings = Settings { node, dir: &file.folder };
@@ -81,10 +93,11 @@ pub(super) fn read(named: &[PathBuf]) -> Result<Vec<PipelineText>, CommandError>
 
 /// Installs the files' entries.
 fn install(texts: &[PipelineText]) -> Vec<RulesFile> {
-    let (mut programs, mut secrets) = (Vec::new(), OwnSecrets::default());
-    let files = texts.iter().map(|text| RulesFile::parse(text, &mut programs, &mut secrets)).collect();
-    program_catalog::install(programs);
-    secrets.install();
+    let mut entries = Entries::default();
+    let files = texts.iter().map(|text| RulesFile::parse(text, &mut entries)).collect();
+    program_catalog::install(entries.programs);
+    fault_rules::install(entries.faults);
+    entries.secrets.install();
     files
 }
 

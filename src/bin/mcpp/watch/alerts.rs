@@ -22,6 +22,7 @@ mod event_groups;
 pub mod export;
 pub mod file_kind;
 pub mod handoff;
+pub mod history;
 mod instances;
 mod known_metrics;
 mod label_set;

@@ -26,6 +26,7 @@ mod finding;
 mod forgotten_exits;
 pub mod forwarders;
 mod group_rules;
+pub mod incidents;
 mod open_calls;
 mod outages;
 mod own_lines;

@@ -47,10 +47,8 @@ const PARCEL_TIMEOUT: Duration = Duration::from_secs(3);
 pub enum MonitorEvent<'a> {
     /// The monitor starts with these rules.
     Started(&'a AlertsConfig),
-    /// An alert fires or resolves.
-    Transition(&'a Transition),
-    /// The alert of the preceding transition, with complete commands. A dry run omits it.
-    Details(&'a Alert),
+    /// An alert fires or resolves. Except in a dry run, it comes again with complete commands.
+    Transition(&'a Transition, Option<&'a Alert>),
     /// A dry run would send this message.
     Message(&'a Notification),
     /// The result of a restart.
@@ -244,12 +242,13 @@ impl EvaluationLoop {
         }
         let alerts: Vec<_> =
             self.evaluator.to_notify().into_iter().map(|alert| self.flags.apply(alert)).collect();
-        self.save_and_notify(seen.now, &alerts);
+        let ended =
+            decisions.transitions.iter().map(|one| &one.alert).filter(|alert| alert.ends_at.is_some());
+        self.save_and_notify(seen.now, &alerts, &Vec::from_iter(ended.cloned()));
         for transition in decisions.transitions {
-            (self.report)(MonitorEvent::Transition(&transition));
-            if matches!(self.effects, Effects::Live(..)) {
-                (self.report)(MonitorEvent::Details(&self.flags.apply(transition.alert)));
-            }
+            let described =
+                matches!(self.effects, Effects::Live(..)).then(|| self.flags.apply(transition.alert.clone()));
+            (self.report)(MonitorEvent::Transition(&transition, described.as_ref()));
         }
         if let Effects::DryRun(simulation, silences) = &mut self.effects {
             let silences =
@@ -274,7 +273,7 @@ impl EvaluationLoop {
         }
     }
 
-    fn save_and_notify(&mut self, now: Nanos, alerts: &[Alert]) {
+    fn save_and_notify(&mut self, now: Nanos, alerts: &[Alert], ended: &[Alert]) {
         let mut problems: BTreeSet<String> = self.evaluator.problems().cloned().collect();
         if let Effects::Live(notifier, files) = &self.effects {
             let status = MonitorStatus {
@@ -287,7 +286,7 @@ impl EvaluationLoop {
                 containers: self.evaluator.containers(),
                 ended_runs: self.evaluator.ended_runs(),
             };
-            let saved = files.save(self.evaluator.state(), &status);
+            let saved = files.save(self.evaluator.state(), &status, ended);
             self.can_save = saved.is_ok();
             problems.extend(saved.err());
             notifier.update(alerts.to_vec());

@@ -1,5 +1,6 @@
 //! Finds the ended calls of a batch, and the lines that may explain their failures.
 
+use std::num::NonZeroU64;
 use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_64;
@@ -32,6 +33,36 @@ pub struct Call {
     pub(super) start: Nanos,
     pub(super) end: Nanos,
     pub(super) outcome: Outcome,
+    /// Only a failure has them.
+    pub(super) ids: RequestIds,
+}
+
+/// The hashes of a record's trace id and request id.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct RequestIds([Option<NonZeroU64>; 2]);
+
+impl RequestIds {
+    fn of(batch: &Batch, row: &Row) -> RequestIds {
+        const KEYS: [&[&str]; 2] =
+            [&["trace_id", "traceId"], &["jsonrpc.request.id", "request_id", "requestId", "mcp.request.id"]];
+        if row.fields_len == 0 {
+            return RequestIds::default();
+        }
+        RequestIds(KEYS.map(|keys| {
+            let mut values = batch.own_values(row, keys.iter().map(|key| key.as_bytes()));
+            values.find_map(|value| match value {
+                Value::Text(id) | Value::Escaped(id) | Value::Json(id) if !id.is_empty() => {
+                    NonZeroU64::new(xxh3_64(id))
+                }
+                _ => None,
+            })
+        }))
+    }
+
+    /// Whether both records have one of the ids, with the same value.
+    pub(super) fn overlap(self, other: RequestIds) -> bool {
+        self.0.iter().zip(other.0).any(|(own, other)| own.is_some() && *own == other)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +72,7 @@ pub(super) enum Outcome {
     Error,
     /// The client has got no answer, so the server may fail later.
     Abandoned,
-    /// It is the caller's mistake, or a filter has dropped it. It only accounts for its lines.
+    /// A filter has dropped it. It only accounts for its lines.
     Unjudged,
 }
 
@@ -53,6 +84,7 @@ pub struct Line {
     /// Whether its time is on the clock of the calls.
     pub(super) is_placed: bool,
     pub(super) wording: Arc<Wording>,
+    pub(super) ids: RequestIds,
     /// Whether a call that has not succeeded was open at its time.
     pub(super) is_in_failure: bool,
     /// The tool whose failure it reports beside a relay, until one of the relay's calls accounts for it.
@@ -97,9 +129,8 @@ impl Outcome {
         match class {
             _ if !batch.rows[event.index].alive() => Outcome::Unjudged,
             None => Outcome::Success,
-            Some(ErrorClass::Tool | ErrorClass::Protocol) => Outcome::Error,
             Some(ErrorClass::Timeout | ErrorClass::Lost | ErrorClass::Cancelled) => Outcome::Abandoned,
-            Some(ErrorClass::InvalidParams | ErrorClass::UnknownTool) => Outcome::Unjudged,
+            Some(_) => Outcome::Error,
         }
     }
 }
@@ -157,9 +188,21 @@ pub fn for_each_entry(
 
         let tool = shared_name(&mut names, event.tool(batch, &mut scratch));
         let outcome = Outcome::of(batch, &event);
+        let ids = if outcome.is_failure() {
+            RequestIds::of(batch, &batch.rows[event.index])
+        } else {
+            RequestIds::default()
+        };
         f(
             event.index,
-            Entry::Call(Call { log, tool, start: earliest.saturating_sub(duration), end: latest, outcome }),
+            Entry::Call(Call {
+                log,
+                tool,
+                start: earliest.saturating_sub(duration),
+                end: latest,
+                outcome,
+                ids,
+            }),
         );
     });
     add_lines(next_row..batch.rows.len(), &mut f);
@@ -186,6 +229,14 @@ fn may_explain(batch: &Batch, row: &Row) -> bool {
         && row.alive()
         && !row.flags.has(RowFlags::EMITTED)
         && (row.level.is_some() || is_complaint())
+        && !is_protocol_message(batch, row)
+}
+
+/// Whether a row is a JSON-RPC message, such as the answer of the failed call itself.
+fn is_protocol_message(batch: &Batch, row: &Row) -> bool {
+    let message = batch.text.stored(row.message);
+    message.starts_with(b"{") && memchr::memmem::find(message, b"jsonrpc").is_some()
+        || row.fields_len > 0 && batch.own_value(row, b"jsonrpc") != Value::Missing
 }
 
 fn to_request(batch: &Batch, index: usize, log: u64) -> Option<Call> {
@@ -197,6 +248,7 @@ fn to_request(batch: &Batch, index: usize, log: u64) -> Option<Call> {
         start: earliest.saturating_sub(duration),
         end,
         outcome: Outcome::Error,
+        ids: RequestIds::of(batch, &batch.rows[index]),
     })
 }
 
@@ -218,6 +270,7 @@ fn to_line(event: &Event<'_>, text: String, log: u64) -> Option<Line> {
         }),
         is_placed: row.engine_time != NO_TIME,
         wording: Wording::new(text, kind),
+        ids: RequestIds::of(batch, row),
         is_in_failure: false,
         unrelayed_tool: row.flags.has(RowFlags::FAILURE_BESIDE_RELAY).then(tool),
     })

@@ -75,6 +75,8 @@ struct PatternTally {
     successes: u64,
     /// The failures with a line, by tool.
     failures: BTreeMap<Arc<str>, u64>,
+    /// Those whose line has their own id, which needs no further evidence.
+    identified: BTreeMap<Arc<str>, u64>,
 }
 
 /// The failures of a tool that its server has logged, and its relay has not seen.
@@ -190,7 +192,11 @@ impl Tally {
         tool.duration = tool.duration.saturating_add(call.end.saturating_sub(call.start));
         tool.abandoned += u64::from(call.outcome == Outcome::Abandoned);
         for line in lines {
-            *self.pattern(&line.wording).failures.entry(call.tool.clone()).or_default() += 1;
+            let pattern = self.pattern(&line.wording);
+            *pattern.failures.entry(call.tool.clone()).or_default() += 1;
+            if line.ids.overlap(call.ids) {
+                *pattern.identified.entry(call.tool.clone()).or_default() += 1;
+            }
         }
     }
 
@@ -215,6 +221,7 @@ impl Tally {
             inside: 0,
             successes: 0,
             failures: BTreeMap::new(),
+            identified: BTreeMap::new(),
         })
     }
 
@@ -243,19 +250,21 @@ impl Tally {
         })
     }
 
-    /// The causes of a tool's failures, best first. Each comes with at least half of them.
+    /// The causes of a tool's failures, best first. Each comes with at least half of them, or has their ids.
     pub fn causes(&self, tool: &str) -> Vec<LoggedCause> {
         let Some(failures) = self.tools.get(tool).map(|tool| tool.failures) else { return Vec::new() };
         let mut ranked = Vec::new();
         for pattern in self.patterns.values() {
             let in_failures = pattern.failures.get(tool).copied().unwrap_or(0);
-            if in_failures >= MIN_FAILURES
-                && pattern.wording.kind != LineKind::Heading
+            let is_evident = in_failures >= MIN_FAILURES
                 && 2 * in_failures >= failures
                 && self.spares_successes(pattern)
                 && self.is_tied_to_failures(pattern)
-                && self.has_lines_left_for(tool, pattern)
-            {
+                && self.has_lines_left_for(tool, pattern);
+            // Any call may log a harmless warning with its id.
+            let identified = pattern.identified.get(tool).filter(|_| pattern.wording.kind == LineKind::Error);
+            let in_failures = if is_evident { in_failures } else { identified.copied().unwrap_or(0) };
+            if in_failures > 0 && pattern.wording.kind != LineKind::Heading {
                 let text = &pattern.wording.text;
                 let rank = (in_failures, pattern.wording.kind, names_failure(text.as_bytes()));
                 ranked.push((Reverse(rank), text, pattern.successes));
@@ -354,9 +363,12 @@ impl Merge for Tally {
             own.regular += other.regular;
             own.inside += other.inside;
             own.successes += other.successes;
-            for (tool, matches) in other.failures {
-                if own.failures.len() < MAX_TOOLS || own.failures.contains_key(&tool) {
-                    *own.failures.entry(tool).or_default() += matches;
+            for (own, other) in [(&mut own.failures, other.failures), (&mut own.identified, other.identified)]
+            {
+                for (tool, matches) in other {
+                    if own.len() < MAX_TOOLS || own.contains_key(&tool) {
+                        *own.entry(tool).or_default() += matches;
+                    }
                 }
             }
         }

@@ -17,7 +17,15 @@ const BROKEN: Tool = Tool { name: "search", milliseconds: 40, fails: true, logs:
 
 fn line(time: Nanos, text: &str) -> Entry {
     let wording = Wording::new(text.to_owned(), entry::LineKind::Warning);
-    Entry::Line(Line { log: 1, time, is_placed: true, wording, is_in_failure: false, unrelayed_tool: None })
+    Entry::Line(Line {
+        log: 1,
+        time,
+        is_placed: true,
+        wording,
+        is_in_failure: false,
+        unrelayed_tool: None,
+        ids: Default::default(),
+    })
 }
 
 /// Lets each client make 60 calls of random tools, while the server also logs a line every 100 ms.
@@ -31,7 +39,14 @@ fn simulate(seed: u64, clients: u64, tools: &[Tool]) -> Vec<Entry> {
             let end = time + tool.milliseconds * MILLISECOND + (draw >> 44) as Nanos;
             entries.extend(tool.logs.iter().zip(1..).map(|(text, at)| line(time + at * MILLISECOND, text)));
             let outcome = if tool.fails { Outcome::Error } else { Outcome::Success };
-            entries.push(Entry::Call(Call { log: 1, tool: tool.name.into(), start: time, end, outcome }));
+            entries.push(Entry::Call(Call {
+                log: 1,
+                tool: tool.name.into(),
+                start: time,
+                end,
+                outcome,
+                ids: Default::default(),
+            }));
             time = end + MILLISECOND;
         }
     }
@@ -109,7 +124,14 @@ fn a_failure_beside_a_relay_counts_only_outside_its_calls() {
         Entry::Line(Line { unrelayed_tool: Some("search".into()), ..own })
     };
     let call = |start: Nanos, outcome| {
-        Entry::Call(Call { log: 1, tool: "a_search".into(), start, end: start + SECOND, outcome })
+        Entry::Call(Call {
+            log: 1,
+            tool: "a_search".into(),
+            start,
+            end: start + SECOND,
+            outcome,
+            ids: Default::default(),
+        })
     };
     let entries = vec![
         failure(SECOND + 1),

@@ -3,12 +3,13 @@
 //! The handshake is `initialize` and `tools/list`. Each failed start has one problem.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use hyper::StatusCode;
 
 use super::{Call, CallEnd, CallTable, Notice, Reporter, Scope, label};
 use crate::base::event::ErrorClass;
-use crate::base::event::error_class::{INVALID_PARAMS, METHOD_NOT_FOUND};
+use crate::base::event::error_class::METHOD_NOT_FOUND;
 use crate::mcp::calls::conversation::INITIALIZED;
 use crate::mcp::calls::conversation::starts::ProblemKind;
 use crate::mcp::relay::scanner::Message;
@@ -28,6 +29,9 @@ pub struct ServerExit<'a> {
 
 /// The request with which a client asks whether a server needs no handshake.
 pub(super) const DISCOVER: &str = "server/discover";
+
+/// JSON-RPC's code for a server that has understood a request, and broken.
+const INTERNAL_ERROR: i64 = -32603;
 
 /// What the client has asked so far.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,9 +56,13 @@ impl Call {
     /// Whether this is an older server's reaction to [`DISCOVER`], after which a client sends `initialize`.
     pub(super) fn leads_to_handshake(&self, end: &CallEnd<'_>) -> bool {
         let has_exited = end.error == Some(ErrorClass::Lost) && self.scope == Scope::Process;
-        let is_refused = end.status.is_some_and(|status| matches!(status.as_u16(), 400 | 404 | 405));
-        self.method == DISCOVER
-            && (has_exited || is_refused || matches!(end.code, Some(METHOD_NOT_FOUND | INVALID_PARAMS)))
+        let is_refused = end
+            .status
+            .is_some_and(|status| status.is_client_error() && !matches!(status.as_u16(), 401 | 403 | 429));
+        // The SDKs have no common code for it.
+        let has_error = end.code.is_some_and(|code| code != INTERNAL_ERROR)
+            && end.status.is_none_or(|status| status.is_success());
+        self.method == DISCOVER && (has_exited || is_refused || has_error)
     }
 
     /// The revision in the answer to `initialize`, if it is newer than the requested one. A client asks for the newest that it knows.
@@ -73,8 +81,8 @@ impl Call {
 }
 
 impl<R: Reporter> CallTable<R> {
-    /// Reports an exit that has kept the server from serving.
-    pub fn on_server_exit(&mut self, exit: ServerExit<'_>) {
+    /// Applies the exit of the server, and reports it if it has kept the server from serving.
+    pub fn on_server_exit(&mut self, exit: ServerExit<'_>, now: Instant) {
         let is_awaited = self.calls.values().any(Call::is_handshake);
         let is_unexpected = exit.code != 0 || !exit.has_client_left;
         let has_failed = if self.has_answered {
@@ -87,6 +95,13 @@ impl<R: Reporter> CallTable<R> {
         } else if has_failed && !exit.is_requested {
             self.has_reported_exit = true;
             self.reporter.notify(Notice::Exited(exit));
+        }
+
+        // A server ends in good order when its client closes the input, even with open calls.
+        if !is_unexpected {
+            for call in self.calls.values_mut().filter(|call| call.is_work()) {
+                call.left_at = Some(now);
+            }
         }
     }
 

@@ -132,7 +132,7 @@ fn equal_ids_of_different_sessions_and_exchanges_stay_apart() {
         .cancel(1)
         .on(3, None)
         .answer(1, json!({ "content": [] }));
-    t.table.on_session_end(Scope::Session(7), t.now);
+    t.table.on_session_end(Scope::Session(7), false, t.now);
     t.expect(&["d ok 0", "b cancelled 0", "c ok 0", "a lost 0"]).expect_empty();
 }
 
@@ -176,6 +176,23 @@ fn task_ends_with_its_first_final_state() {
 }
 
 #[test]
+fn task_fails_if_it_is_cancelled_or_forgotten() {
+    let mut t = Traffic::new();
+    for (id, tool) in [(1, "stopped"), (2, "late"), (3, "forgotten"), (4, "unreachable")] {
+        t.call(id, tool).answer(id, json!({ "resultType": "task", "taskId": tool, "status": "working" }));
+    }
+    let ask = |id: u64, method: &str, task: &str| json!({ "id": id, "method": method, "params": { "taskId": task } });
+    let error =
+        |id: u64, code: i64, text: &str| json!({ "id": id, "error": { "code": code, "message": text } });
+
+    t.client(ask(5, "tasks/cancel", "stopped")).answer(5, json!({})).expect(&["stopped cancelled 0"]);
+    t.client(ask(6, "tasks/cancel", "late")).answer(6, json!({ "taskId": "late", "status": "completed" }));
+    t.client(ask(7, "tasks/get", "forgotten")).server(error(7, -32602, "Task not found"));
+    t.client(ask(8, "tasks/get", "unreachable")).server(error(8, -32603, "the store is busy"));
+    t.expect(&["late ok 0", "forgotten lost 0"]);
+}
+
+#[test]
 fn task_does_not_expire_while_its_client_asks() {
     let mut t = Traffic::new();
     for (id, tool) in [(1, "polled"), (2, "awaited")] {
@@ -208,8 +225,8 @@ fn unanswered_call_is_settled_by_the_end_of_its_exchange() {
         ("2025-11-25", None, Some(202), Complete, &["a ok"]),
         ("2025-11-25", Some(1), Some(200), StreamClosed, &["a lost 0"]),
         ("2025-11-25", Some(1), None, Broken, &["a lost 0"]),
-        ("2025-11-25", None, None, ClientLeft, &["a lost 0"]),
-        ("2025-11-25", Some(1), Some(200), ClientLeft, &["a lost 2"]),
+        ("2025-11-25", None, None, ClientLeft, &["a cancelled 0"]),
+        ("2025-11-25", Some(1), Some(200), ClientLeft, &["a cancelled 0"]),
         ("2026-07-28", None, None, ClientLeft, &["a cancelled 0"]),
     ] {
         let mut t = Traffic::new();

@@ -152,7 +152,7 @@ impl Exchange {
         let mut table = self.proxy.watcher.table();
         match channel.scope {
             Scope::Session(_) if self.method == Method::DELETE && head.status.is_success() => {
-                table.on_session_end(channel.scope, Instant::now());
+                table.on_session_end(channel.scope, true, Instant::now());
             }
             // The session has expired, or only the path is wrong.
             Scope::Session(_) if head.status == StatusCode::NOT_FOUND => {
@@ -275,7 +275,7 @@ impl Drop for Exchange {
             *streams.get_mut() -= 1;
             if *streams.get() == 0 {
                 streams.remove();
-                table.on_session_end(state.channel.scope, now);
+                table.on_session_end(state.channel.scope, state.end == ExchangeEnd::ClientLeft, now);
             }
         }
         if self.method != Method::GET {

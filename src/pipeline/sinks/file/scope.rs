@@ -38,7 +38,9 @@ impl ArchivedScope {
         let outcome = match [Field::TOOL_END, Field::TOOL_ERROR]
             .map(|field| event.batch.assigned_value(event.index, field))
         {
-            [Value::Text(end) | Value::Escaped(end), Value::Missing] if end != b"ok" => {
+            [Value::Text(end) | Value::Escaped(end), Value::Missing]
+                if !matches!(end, b"ok" | b"unknown") =>
+            {
                 String::from_utf8_lossy(end).into_owned()
             }
             _ => String::new(),

@@ -23,11 +23,12 @@ use crate::pipeline::sinks::shared::protobuf::{
 use super::record::{SPAN_ID, TRACE_ID, parse_hex, to_any_value};
 
 /// Fields that become attributes.
-const ATTRIBUTES: [Field; 6] = [
+const ATTRIBUTES: [Field; 7] = [
     Field::STREAM,
     Field::TOOL_NAME,
     Field::TOOL_CALL,
     Field::TOOL_ERROR,
+    Field::TOOL_FAULT,
     Field::TOOL_DURATION,
     Field::EVENT_KIND,
 ];

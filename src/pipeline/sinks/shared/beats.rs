@@ -40,7 +40,7 @@ const LABELS: &str = "container.labels";
 const MAX_SEGMENTS: usize = 16;
 
 /// Built-in fields that are copied unchanged, with their names in this layout.
-const BUILT_IN: [(Field, &str); 13] = [
+const BUILT_IN: [(Field, &str); 14] = [
     (Field::STREAM, "stream"),
     (Field::HOST, "host.name"),
     (Field::CONTAINER, "container.id"),
@@ -53,6 +53,7 @@ const BUILT_IN: [(Field, &str); 13] = [
     (Field::TOOL_NAME, "mcp.tool.name"),
     (Field::TOOL_CALL, "mcp.tool.call"),
     (Field::TOOL_ERROR, "mcp.tool.error"),
+    (Field::TOOL_FAULT, "mcp.tool.fault"),
     (Field::TOOL_DURATION, "mcp.tool.duration_ms"),
 ];
 

@@ -22,8 +22,8 @@ struct ToolCoverage {
 impl ToolCoverage {
     fn new(deployment: &DeploymentCounts, tool: &ToolRow) -> ToolCoverage {
         ToolCoverage {
-            calls: tool.counts.calls > 0,
-            errors: deployment.evidence.shows().errors || tool.counts.errors() > 0,
+            calls: tool.value.calls > 0,
+            errors: deployment.evidence.shows().errors || tool.value.errors() > 0,
         }
     }
 }
@@ -32,11 +32,13 @@ impl ToolCoverage {
 fn sorted(total: &SummaryCounts) -> Vec<(&DeploymentCounts, Vec<&ToolRow>)> {
     let mut all: Vec<_> = total
         .deployments
+        .list
         .iter()
-        .map(|deployment| {
-            let mut tools: Vec<_> = deployment.tools.iter().collect();
+        .enumerate()
+        .map(|(at, deployment)| {
+            let mut tools: Vec<_> = total.tools.of_group(at).collect();
             tools.shared_sort_by_key(|tool| {
-                (std::cmp::Reverse(tool.counts.calls.max(tool.counts.errors())), &tool.name)
+                (std::cmp::Reverse(tool.value.calls.max(tool.value.errors())), &tool.tool)
             });
             (deployment, tools)
         })
@@ -48,10 +50,10 @@ fn sorted(total: &SummaryCounts) -> Vec<(&DeploymentCounts, Vec<&ToolRow>)> {
 /// Renders the tables, separated by a blank line.
 pub(super) fn as_table(total: &SummaryCounts, settings: &SummarySettings, colour: bool) -> String {
     let mut names = ShortNames::default();
-    for deployment in &total.deployments {
+    for deployment in &total.deployments.list {
         names.add(deployment.is_file, deployment.split_name().1, &deployment.template);
     }
-    let namespaces = BTreeSet::from_iter(total.deployments.iter().filter_map(|one| one.split_name().0));
+    let namespaces = BTreeSet::from_iter(total.deployments.list.iter().filter_map(|one| one.split_name().0));
     let name_of = |deployment: &DeploymentCounts| {
         let (namespace, name) = deployment.split_name();
         scoped_name(namespace.filter(|_| namespaces.len() > 1), &names.get(name))
@@ -111,27 +113,27 @@ fn figure(is_known: bool, value: impl ToString, is_red: bool) -> TableCell {
 }
 
 fn tool_row(deployment: &str, tool: &ToolRow, shows: &ToolCoverage) -> Vec<TableCell> {
-    let share = 100.0 * tool.counts.errors() as f64 / tool.counts.calls.max(1) as f64;
+    let share = 100.0 * tool.value.errors() as f64 / tool.value.calls.max(1) as f64;
     let length =
         |ns: Option<u64>| TableCell::or_unknown(ns.map(|ns| duration(i64::try_from(ns).unwrap_or(i64::MAX))));
     vec![
         TableCell::new(deployment),
         TableCell::new(&tool_name(tool)),
-        figure(shows.calls, tool.counts.calls, false),
-        figure(shows.errors, tool.counts.errors(), tool.counts.errors() > 0),
-        figure(shows.errors && shows.calls, format!("{share:.1}"), tool.counts.errors() > 0),
-        length(tool.counts.durations.percentile(50.0)),
-        length(tool.counts.durations.percentile(95.0)),
-        length(tool.counts.durations.percentile(99.0)),
-        length(tool.counts.durations.max()),
+        figure(shows.calls, tool.value.calls, false),
+        figure(shows.errors, tool.value.errors(), tool.value.errors() > 0),
+        figure(shows.errors && shows.calls, format!("{share:.1}"), tool.value.errors() > 0),
+        length(tool.value.durations.percentile(50.0)),
+        length(tool.value.durations.percentile(95.0)),
+        length(tool.value.durations.percentile(99.0)),
+        length(tool.value.durations.max()),
     ]
 }
 
 fn tool_name(tool: &ToolRow) -> String {
-    if tool.name.is_empty() {
+    if tool.tool.is_empty() {
         return "(not named)".to_owned();
     }
-    clean(&tool.name, true).replace('\n', "␤")
+    clean(&tool.tool, true).replace('\n', "␤")
 }
 
 /// The members that name a deployment.
@@ -148,23 +150,23 @@ pub(super) fn as_json(total: &SummaryCounts, settings: &SummarySettings) -> Stri
         for tool in own {
             let shows = ToolCoverage::new(deployment, tool);
             let mut entry = to_entry(deployment);
-            if !tool.name.is_empty() {
-                entry.insert("tool".into(), json!(String::from_utf8_lossy(&tool.name)));
+            if !tool.tool.is_empty() {
+                entry.insert("tool".into(), json!(String::from_utf8_lossy(&tool.tool)));
             }
             if shows.calls {
-                entry.insert("calls".into(), json!(tool.counts.calls));
+                entry.insert("calls".into(), json!(tool.value.calls));
             }
             if shows.errors {
-                entry.insert("errors".into(), json!(tool.counts.errors()));
+                entry.insert("errors".into(), json!(tool.value.errors()));
             }
-            if tool.counts.durations.count() > 0 {
-                entry.insert("durations".into(), json!(tool.counts.durations.count()));
+            if tool.value.durations.count() > 0 {
+                entry.insert("durations".into(), json!(tool.value.durations.count()));
             }
             let durations = [
-                ("p50_ms", tool.counts.durations.percentile(50.0)),
-                ("p95_ms", tool.counts.durations.percentile(95.0)),
-                ("p99_ms", tool.counts.durations.percentile(99.0)),
-                ("max_ms", tool.counts.durations.max()),
+                ("p50_ms", tool.value.durations.percentile(50.0)),
+                ("p95_ms", tool.value.durations.percentile(95.0)),
+                ("p99_ms", tool.value.durations.percentile(99.0)),
+                ("max_ms", tool.value.durations.max()),
             ];
             for (key, ns) in durations {
                 if let Some(ns) = ns {

@@ -2,6 +2,7 @@ use serde_json::json;
 
 use super::*;
 use crate::base::event::Level;
+use crate::mcp::calls::counts::MAX_TRACKED;
 use crate::pipeline::sinks::shared::test_batch::TestBatch;
 
 const MS: i64 = 1_000_000;
@@ -136,7 +137,7 @@ fn a_scratch_that_is_not_committed_counts_nothing() {
 #[test]
 fn keys_are_bounded_and_nothing_is_lost() {
     let mut sample = TestBatch::for_deployment("hostile", "");
-    for n in 0..3 * MAX_ROWS {
+    for n in 0..MAX_TRACKED + MAX_ROWS {
         sample.row(b"call");
         sample.tool(&format!("tool{n}"), true, None, None);
     }
@@ -150,12 +151,12 @@ fn keys_are_bounded_and_nothing_is_lost() {
     let mut batches = vec![&sample];
     batches.extend(&many);
     let (_, total) = total(&batches, SummarySettings::default());
-    let tools = &total.deployments[0].tools;
-    assert_eq!(tools.len(), MAX_ROWS + 1);
-    assert_eq!(tools.iter().map(|tool| tool.counts.calls).sum::<u64>(), 3 * MAX_ROWS as u64);
-    assert_eq!(total.deployments.len(), MAX_ROWS + 1);
-    let events: u64 = total.deployments.iter().flat_map(|d| d.levels).sum();
-    assert_eq!(events, 5 * MAX_ROWS as u64);
+    let tools = total.tools.rows();
+    assert_eq!(tools.len(), MAX_TRACKED + 1);
+    assert_eq!(tools.iter().map(|tool| tool.value.calls).sum::<u64>(), (MAX_TRACKED + MAX_ROWS) as u64);
+    assert_eq!(total.deployments.list.len(), MAX_ROWS + 1);
+    let events: u64 = total.deployments.list.iter().flat_map(|d| d.levels).sum();
+    assert_eq!(events, (MAX_TRACKED + 3 * MAX_ROWS) as u64);
 }
 
 #[test]

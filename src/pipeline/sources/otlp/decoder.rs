@@ -30,8 +30,14 @@ use crate::pipeline::sources::shared::sender::PartitionOrigins;
 const RESOURCE_FIELDS: [Field; 3] = [Field::DEPLOYMENT, Field::CONTAINER, Field::TEMPLATE];
 
 /// The built-in fields that the sink `otlp` writes as attributes of a log record.
-const EXPORTED: [Field; 5] =
-    [Field::TOOL_NAME, Field::TOOL_CALL, Field::TOOL_ERROR, Field::TOOL_DURATION, Field::EVENT_KIND];
+const EXPORTED: [Field; 6] = [
+    Field::TOOL_NAME,
+    Field::TOOL_CALL,
+    Field::TOOL_ERROR,
+    Field::TOOL_FAULT,
+    Field::TOOL_DURATION,
+    Field::EVENT_KIND,
+];
 
 /// Decodes resources, log records and spans.
 #[derive(Debug, Default)]

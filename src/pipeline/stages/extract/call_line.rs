@@ -52,6 +52,12 @@ pub fn recognise(record: &RecordView<'_>, found: &mut Observations<'_>) -> bool 
         }
         b"tool call failed" => {
             let class = match ErrorClass::parse(plain(member(record, b"error.type"), &mut Vec::new())) {
+                // HAProxy's state of termination starts with the side that has closed the connection.
+                Some(ErrorClass::Lost)
+                    if plain(member(record, b"mcpp.termination"), &mut Vec::new()).starts_with(b"C") =>
+                {
+                    Some(ErrorClass::Cancelled)
+                }
                 Some(class) => Some(class),
                 // A balancer logs only the code of a JSON-RPC error.
                 None => {

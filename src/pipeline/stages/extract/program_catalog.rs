@@ -12,6 +12,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::custom_rule::{ExtractRule, RuleSettings, compile_rules};
+use super::fault_rules::FaultSettings;
 use super::observation::Observations;
 use super::program_parsers::ProgramParser;
 use super::record::RecordView;
@@ -29,6 +30,9 @@ pub struct CatalogFile {
     /// The entries.
     #[serde(default)]
     pub programs: Vec<Program>,
+    /// The sides that have caused errors.
+    #[serde(default)]
+    pub faults: Vec<FaultSettings>,
     /// The user's own secrets.
     #[serde(default)]
     pub redact: SecretSettings,

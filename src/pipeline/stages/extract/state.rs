@@ -18,6 +18,7 @@ use super::correlation::sentences::SavedSentences;
 use super::correlation::{ContainerCalls, START_TIMEOUT_RECORDS};
 use super::exported_calls::ExportedCalls;
 use super::observation::CallFormat;
+use super::outcomes::ToolPasts;
 use super::span_history::SpanHistory;
 use super::tool_call::{NAMELESS, ToolCall};
 
@@ -88,6 +89,8 @@ pub struct ExtractState {
     pub(super) exported_calls: ExportedCalls,
     /// Recent OpenTelemetry spans.
     pub spans: SpanHistory,
+    /// The evidence for the faults of failures.
+    pub(super) pasts: ToolPasts,
     /// Number of names that triggers the next compaction.
     compact_at: usize,
 }
@@ -106,6 +109,7 @@ impl Default for ExtractState {
             rewritten: false,
             exported_calls: ExportedCalls::default(),
             spans: SpanHistory::default(),
+            pasts: ToolPasts::default(),
             compact_at: MAX_NAMES,
         }
     }
@@ -293,6 +297,7 @@ impl ExtractState {
             exported_calls: &self.exported_calls,
             rewritten: self.rewritten,
             spans: &self.spans,
+            pasts: &self.pasts,
         }
     }
 }
@@ -368,6 +373,8 @@ impl StageState for ExtractState {
             exported_calls: ExportedCalls,
             #[serde(default)]
             spans: SpanHistory,
+            #[serde(default)]
+            pasts: ToolPasts,
         }
         match saved["version"].as_u64() {
             Some(VERSION) => {}
@@ -376,7 +383,7 @@ impl StageState for ExtractState {
         let saved = <Saved as serde::Deserialize>::deserialize(saved).map_err(|e| e.to_string())?;
         let mut state =
             ExtractState { exported: saved.exported, rewritten: saved.rewritten, ..ExtractState::default() };
-        (state.spans, state.exported_calls) = (saved.spans, saved.exported_calls);
+        (state.spans, state.exported_calls, state.pasts) = (saved.spans, saved.exported_calls, saved.pasts);
         for name in &saved.names {
             ToolNames::intern(&mut state.names, name.as_bytes());
         }

@@ -88,7 +88,7 @@ impl OutcomeWriter {
         }
     }
 
-    fn word(&mut self, batch: &mut Batch, word: &'static str) -> Span {
+    pub(super) fn word(&mut self, batch: &mut Batch, word: &'static str) -> Span {
         if let Some((_, span)) = self.words.iter().find(|(known, _)| std::ptr::eq(*known, word)) {
             return *span;
         }

@@ -10,7 +10,7 @@ use crate::base::lexer::export_line::SEQUENCE_KEY;
 use crate::pipeline::grammar::key_aliases::{KeyRole, role};
 
 /// The leading keys of an exported line, in order; see `base/text/ndjson.rs`.
-const KEY_ORDER: [&[u8]; 14] = [
+const KEY_ORDER: [&[u8]; 15] = [
     b"timestamp",
     b"level",
     b"message",
@@ -21,6 +21,7 @@ const KEY_ORDER: [&[u8]; 14] = [
     b"tool",
     b"tool_call",
     b"tool_error",
+    b"tool_fault",
     b"tool_duration_ms",
     b"event.kind",
     b"cut",

@@ -59,6 +59,8 @@ pub enum MetricSource {
     Having(Field),
     /// The number in the field; 1 for `true`.
     Numbers(Field),
+    /// 1 if the event counts a failure that its caller has caused.
+    CallersFaults,
 }
 
 /// A value converted for a counter, gauge or histogram.
@@ -106,7 +108,9 @@ impl LabelSet {
     /// Identifies the definitions that saved values must match to be restored.
     pub fn fingerprint(&self) -> String {
         let labels: Vec<&str> = self.labels.iter().map(|(_, field)| field.name()).collect();
-        let metrics: Vec<String> = self.metrics.iter().map(MetricDefinition::fingerprint).collect();
+        // Saved tool metrics without the callers' faults stay valid.
+        let metrics = self.metrics.iter().filter(|metric| metric.source != MetricSource::CallersFaults);
+        let metrics: Vec<String> = metrics.map(MetricDefinition::fingerprint).collect();
         format!("{} by {}", metrics.join(", "), labels.join(", "))
     }
 
@@ -126,7 +130,9 @@ impl LabelSet {
             keys.cursors.clone_from(&cursors);
             let mut add = |number: usize, row: &Row, value: Value<'_>| {
                 let amount = match metric.source {
-                    MetricSource::Events | MetricSource::Having(_) => Amount::One,
+                    MetricSource::Events | MetricSource::Having(_) | MetricSource::CallersFaults => {
+                        Amount::One
+                    }
                     MetricSource::Numbers(_) => {
                         match amount(value).filter(|amount| fits(amount, metric.kind)) {
                             Some(amount) => amount,
@@ -150,6 +156,13 @@ impl LabelSet {
                 }
                 MetricSource::Having(field) | MetricSource::Numbers(field) => {
                     for_each_value(batch, field, add)
+                }
+                MetricSource::CallersFaults => {
+                    for_each_value(batch, Field::TOOL_FAULT, |number, row, fault| {
+                        if matches!(fault, Value::Text(b"caller") | Value::Escaped(b"caller")) {
+                            add(number, row, fault);
+                        }
+                    })
                 }
             }
         }

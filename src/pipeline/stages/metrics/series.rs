@@ -205,10 +205,12 @@ impl SeriesTable {
                 key.extend_from_slice(value.as_str()?.as_bytes());
                 key.push(TERMINATOR);
             }
-            let cells = line[1].as_array()?.iter().zip(empty);
-            let cells: Option<Vec<SeriesValue>> =
-                cells.map(|(saved, empty)| cell_from_json(saved, empty)).collect();
-            table.push(key.into(), cells.filter(|cells| cells.len() == empty.len())?);
+            // A metric that was added to a group starts at 0.
+            let saved = line[1].as_array().filter(|cells| !cells.is_empty())?;
+            let restore = |(at, empty): (usize, &SeriesValue)| {
+                saved.get(at).map_or(Some(empty.clone()), |cell| cell_from_json(cell, empty))
+            };
+            table.push(key.into(), empty.iter().enumerate().map(restore).collect::<Option<_>>()?);
         }
         Some(table)
     }

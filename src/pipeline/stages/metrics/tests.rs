@@ -95,6 +95,8 @@ fn tool_metrics_have_the_documented_names() {
             "mcp_tool_duration_seconds_count{tool=\"a\"} 0",
             "mcp_tool_duration_seconds_sum{tool=\"read_file\"} 0.25",
             "mcp_tool_duration_seconds_count{tool=\"read_file\"} 1",
+            "mcp_tool_caller_errors_total{tool=\"a\"} 0",
+            "mcp_tool_caller_errors_total{tool=\"read_file\"} 1",
         ]
     );
     assert!(found.iter().any(|line| line.contains("tool=\"read_file\",le=\"0.25\"} 1")), "{found:#?}");
@@ -120,6 +122,7 @@ fn uncovered_signals_are_absent_instead_of_zero() {
                 "mcp_tool_errors_total{tool=\"x\"} 0",
                 "mcp_tool_duration_seconds_sum{tool=\"x\"} 0.002",
                 "mcp_tool_duration_seconds_count{tool=\"x\"} 1",
+                "mcp_tool_caller_errors_total{tool=\"x\"} 0",
             ],
         ),
     ] {
@@ -410,7 +413,7 @@ fn tool_metrics_can_be_read_from_saved_state() {
     let found = saved_tools(&tools.save(&total), |_| true).unwrap();
     let all = tools.snapshot(&total);
     let of_tools = |family: &&MetricFamily| family.name.starts_with("mcp_tool") && !family.series.is_empty();
-    assert_eq!(found.families.iter().filter(of_tools).count(), 3);
+    assert_eq!(found.families.iter().filter(of_tools).count(), 4);
     assert!(found.families.iter().filter(of_tools).all(|family| all.families.contains(family)));
     let others = aggregator(json!({ "tools": false, "own": [{ "counter": "events_total" }] }));
     assert_eq!(saved_tools(&others.save(&others.restore(None)), |_| true), None);

@@ -15,14 +15,20 @@ use serde_json::{Value as Json, json};
 use super::definition::{LabelSet, MetricDefinition, MetricSource, deployment_of};
 use super::deployment_labels::{DeploymentLabels, LabelValues, TEMPLATE};
 use crate::base::event::{
-    Batch, CallInFlight, CallSignal, Column, Field, Identity, NO_FORMAT, NO_TIME, Nanos, RowFlags, Signals,
-    Value, is_container_id, template_of,
+    Batch, CallInFlight, CallSignal, Field, Identity, NO_FORMAT, NO_TIME, Nanos, RowFlags, Signals,
+    is_container_id, template_of,
 };
 use crate::base::metrics::catalog::{MetricInfo, lookup};
 use crate::base::metrics::{MetricFamily, MetricLabel, MetricValue as Number, Series, histogram};
 use crate::base::sorting::IntoMap as _;
+use crate::mcp::calls::signal_evidence::SignalEvidence;
+use crate::mcp::calls::tool_events::for_each_tool_event;
 
-/// The signals, in the order of the group's metrics and of [`CallSignal::ALL`].
+/// The signal that each of the group's metrics needs.
+pub const NEEDED_SIGNALS: [CallSignal; 4] =
+    [CallSignal::Calls, CallSignal::Errors, CallSignal::Durations, CallSignal::Errors];
+
+/// The signals, in the order of [`CallSignal::ALL`].
 pub const SIGNALS: [&str; 3] = ["calls", "errors", "duration"];
 
 /// Returns the definitions of the tool metrics.
@@ -41,6 +47,7 @@ pub fn group() -> LabelSet {
                 MetricSource::Numbers(Field::TOOL_DURATION),
                 histogram::DURATION_BOUNDS,
             ),
+            meter(const { lookup("mcp_tool_caller_errors_total") }, MetricSource::CallersFaults, &[]),
         ],
     )
 }
@@ -165,23 +172,13 @@ pub fn for_each_deployment(
         });
     }
     // Exported records have no coverage information, so infer it from their fields.
-    for (signal, field) in
-        CallSignal::ALL.into_iter().zip([Field::TOOL_CALL, Field::TOOL_ERROR, Field::TOOL_DURATION])
-    {
-        let Some((_, Column::Sparse(cells))) = batch.columns().iter().find(|(name, _)| *name == field) else {
-            continue;
-        };
-        for (number, _) in cells {
-            let row = &batch.rows[*number as usize];
-            let shows = &mut found[usize::from(row.origin)].covered;
-            if !row.alive() || has_coverage[usize::from(row.origin)] {
-                continue;
-            }
-            shows[signal] = true;
-            // A call with a duration has finished, so its failure would show.
-            if signal == CallSignal::Durations && !shows.errors {
-                shows.errors = batch.value(*number as usize, Field::TOOL_CALL) == Value::Bool(true);
-            }
+    if has_coverage.contains(&false) {
+        let mut evidence = vec![SignalEvidence::default(); found.len()];
+        for_each_tool_event(batch, |event| {
+            evidence[usize::from(batch.rows[event.index].origin)].observe(&event)
+        });
+        for origin in (0..found.len()).filter(|origin| !has_coverage[*origin]) {
+            found[origin].covered |= evidence[origin].shows();
         }
     }
     // A Kafka partition only carries the records of deployments.

@@ -90,8 +90,8 @@ pub struct JsonReader {
     escaped_plan: KeyPlan<true>,
     /// The scale of the log that the next record is from.
     pub scale: LevelScale,
-    /// Tool name, call, error and duration of the last exported record that had tool fields.
-    pub tool: [Cell; 4],
+    /// Tool name, call, error, fault and duration of the last exported record that had tool fields.
+    pub tool: [Cell; 5],
     /// The values of the needed names inside the objects of the last [narrow] read.
     pub nested_cells: [Cell; MAX_NESTED],
     nested_values: [Option<JsonMember>; MAX_NESTED],
@@ -416,7 +416,7 @@ struct PickedMembers {
     has_usual_message: bool,
     /// The members that an export's origin and call were read from.
     origin: [u32; 4],
-    tool: [u32; 4],
+    tool: [u32; 5],
 }
 
 impl Default for PickedMembers {
@@ -433,7 +433,7 @@ impl Default for PickedMembers {
             record: none,
             has_usual_message: false,
             origin: [none; 4],
-            tool: [none; 4],
+            tool: [none; 5],
         }
     }
 }

@@ -797,12 +797,13 @@ const _: () = assert!(OutputStream::Stderr as usize == 2);
 const MAX_BUFFERED_BYTES: usize = 8 << 20;
 
 /// Columns that `parse` produces.
-const PARSED_COLUMNS: [Field; 6] = [
+const PARSED_COLUMNS: [Field; 7] = [
     Field::LOGGER,
     Field::LEVEL_TEXT,
     Field::TOOL_NAME,
     Field::TOOL_CALL,
     Field::TOOL_ERROR,
+    Field::TOOL_FAULT,
     Field::TOOL_DURATION,
 ];
 
@@ -1014,8 +1015,7 @@ impl MultilineBatch<'_> {
             return;
         }
         let tool = self.scratch.parser.tool();
-        let fields = [Field::TOOL_NAME, Field::TOOL_CALL, Field::TOOL_ERROR, Field::TOOL_DURATION];
-        for (field, cell) in fields.into_iter().zip(tool) {
+        for (field, cell) in crate::base::event::field::EXPORTED_TOOL_FIELDS.into_iter().zip(tool) {
             if cell != Cell::Missing {
                 self.batch.set(at, field, cell);
             }

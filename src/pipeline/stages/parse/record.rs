@@ -84,8 +84,8 @@ impl RecordParser {
         self.batch_origins.clear();
     }
 
-    /// Returns the tool name, call, error and duration of the last exported record.
-    pub fn tool(&self) -> [Cell; 4] {
+    /// Returns the tool name, call, error, fault and duration of the last exported record.
+    pub fn tool(&self) -> [Cell; 5] {
         self.json.tool
     }
 

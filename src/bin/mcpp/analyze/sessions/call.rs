@@ -12,12 +12,10 @@ use crate::analyze::log_name::log_name;
 use crate::analyze::user_search::USER_FIELDS;
 use mcpp::base::event::pod::scoped_name;
 use mcpp::base::event::tool_calls::{
-    ARGUMENTS_HASH, DELAY, ERROR_MARK, INFERRED_SESSION, RESULT_HASH, SESSION_FIELDS, STATELESS_REVISION,
-    TIMED_OUT, session_hash,
+    ARGUMENTS_HASH, DELAY, INFERRED_SESSION, RESULT_HASH, SESSION_FIELDS, STATELESS_REVISION, TIMED_OUT,
+    session_hash,
 };
-use mcpp::base::event::{
-    Batch, Cell, Event, Field, MILLISECOND, NO_TIME, Nanos, Origin, SECOND, Value, compose,
-};
+use mcpp::base::event::{Batch, Event, Field, MILLISECOND, NO_TIME, Nanos, Origin, SECOND, Value, compose};
 use mcpp::base::text::human::{CallLine, blank_controls, clean, result_text};
 use mcpp::base::text::template::write_value;
 use mcpp::mcp::calls::conversation::{for_each_relay_line, is_relay_logger};
@@ -51,7 +49,7 @@ pub enum Outcome {
 /// The logged texts of a call: masked, and on one line.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct CallTexts {
-    /// Why it has failed, or may have.
+    /// Why it has failed.
     pub reason: Option<String>,
     pub arguments: Option<String>,
     pub result: Option<String>,
@@ -205,10 +203,8 @@ impl<'a> Fields<'a> {
         };
         let reason = if self.value(TIMED_OUT) != Value::Missing {
             Some("the client's time limit has passed".to_owned())
-        } else if has_failed {
-            Some(CallLine::from_event(&self.event).reason)
         } else {
-            (self.value(ERROR_MARK) != Value::Missing).then(|| "its result reads like an error".to_owned())
+            has_failed.then(|| CallLine::from_event(&self.event).reason)
         };
         CallTexts {
             reason: reason.filter(|reason| !reason.is_empty()).map(shortened),
@@ -374,13 +370,7 @@ impl CallRecords {
                 b"tool call withdrawn" | b"tool call refused" => self.closed.extend(fields.hash("mcpp.call")),
                 b"tool call running" => {
                     let duration = fields.time("mcpp.elapsed_ms");
-                    let event = ToolEvent {
-                        index: line.index,
-                        name: Cell::Missing,
-                        is_call: true,
-                        error: None,
-                        duration,
-                    };
+                    let event = ToolEvent { is_call: true, duration, ..ToolEvent::uncounted(line.index) };
                     let call = SessionCall::read(&fields, &event, line.time, reading);
                     let call =
                         call.map(|call| SessionCall { outcome: Outcome::Open, duration: None, ..call });

@@ -94,14 +94,13 @@ pub(super) fn run(args: &BacktestArgs) -> CommandResult {
     let (paths, input) = args.split();
     let config = args.files.with(&paths).load()?;
     let (recording, account) = read_recording(&input, &config)?;
-    let timeline =
-        Timeline { format: args.format, zone: input.shown_zone().unwrap_or(DefaultZone::Fixed(0)) };
+    let timeline = Timeline::new(args.format, input.shown_zone().unwrap_or(DefaultZone::Fixed(0)));
 
     let (mut fired, mut messages) = (0, 0);
     let summary = backtest::run(config, recording, |entry| match entry {
         BacktestEntry::Transition(transition) => {
-            fired += usize::from(transition.alert.ends_at.is_none());
-            timeline.print_transition(&transition);
+            let is_shown = timeline.print_transition(&transition);
+            fired += usize::from(is_shown && transition.alert.ends_at.is_none());
         }
         BacktestEntry::Message(message) => {
             messages += 1;

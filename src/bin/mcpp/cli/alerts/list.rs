@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use crate::cli::deployments::DeploymentFormat;
 use crate::cli::timeline::local_time;
 use crate::cli::{CommandResult, FAILED, existing_data_dir, fail, print, print_notice};
-use crate::watch::alerts::alert::Alert;
+use crate::watch::alerts::alert::{Alert, fold_incidents};
 use crate::watch::alerts::notify::{SilenceStore, read_receiver_status};
 use crate::watch::alerts::status::{self, MonitorStatus};
 use mcpp::base::event::{Nanos, time, unix_now};
@@ -21,6 +21,9 @@ pub(super) struct AlertListArgs {
     /// Data directory of `mcpp monitor` or `mcpp run`. Default: $XDG_STATE_HOME/mcpp, or /var/lib/mcpp for root.
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
+    /// List the incidents since this time, also those that have ended: 7d, 03:00, 2026-01-27.
+    #[arg(long, value_name = "TIME")]
+    since: Option<String>,
     /// Output format.
     #[arg(long, value_enum, default_value = "text")]
     format: DeploymentFormat,
@@ -42,6 +45,12 @@ pub(super) fn run(args: &AlertListArgs) -> CommandResult {
             dir.display()
         )));
     }
+    if let Some(since) = &args.since {
+        let printed = super::incidents::print_since(since, &monitors, &dir, args.format)?;
+        monitors.iter().for_each(|monitor| print_problems(monitor, &dir));
+        return Ok(printed);
+    }
+
     let silences = SilenceStore::new(&dir).active(now).map_err(fail)?;
     let mut listed = Vec::new();
     for monitor in &monitors {
@@ -55,6 +64,9 @@ pub(super) fn run(args: &AlertListArgs) -> CommandResult {
         }
     }
     listed.shared_sort_by_key(|one| (one.state, !one.alert.is_critical(), one.alert.starts_at));
+    if args.format == DeploymentFormat::Text {
+        fold_incidents(&mut listed, |one| one.alert);
+    }
     let printed = print(&match args.format {
         DeploymentFormat::Json => format!("{:#}\n", to_json(&listed, &monitors)),
         DeploymentFormat::Text => to_table(&listed, now),

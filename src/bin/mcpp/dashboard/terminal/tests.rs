@@ -351,7 +351,7 @@ fn the_alerts_of_a_stuck_monitor_are_not_current() {
     engine.fire("quota", &[], true);
     let (files, state) = MonitorFiles::open(&monitor_dir(dir.path(), "p")).unwrap();
     let firing = vec![engine.alerts.remove(0).0];
-    files.save(&state, &MonitorStatus { updated_at: NOW, firing, ..MonitorStatus::default() }).unwrap();
+    files.save(&state, &MonitorStatus { updated_at: NOW, firing, ..MonitorStatus::default() }, &[]).unwrap();
     let read = |now| {
         let monitors::Monitors { alerts, notes, .. } = monitors::read(dir.path(), now);
         (alerts.len(), notes.len())

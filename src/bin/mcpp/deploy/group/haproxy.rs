@@ -26,7 +26,7 @@ const PEER_PORT: u16 = 8081;
 pub const CONFIG: &str = "haproxy.cfg";
 
 /// Counts the changes to `haproxy.cfg` and `outcome.lua` that running balancers should load.
-const GENERATION: u32 = 2;
+const GENERATION: u32 = 3;
 
 /// The image of new balancers: `MCPP_BALANCER_IMAGE`, or else the official one.
 pub fn balancer_image() -> String {

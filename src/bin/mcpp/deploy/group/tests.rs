@@ -102,10 +102,10 @@ fn months_of_updates_reuse_slots_and_always_leave_a_replica_with_weight() {
 fn settings_of_a_later_generation_are_not_reloaded() {
     let mut status = group(&[Role::Live], 1).status;
     for (description, is_current) in [
-        ("2/random(1)/5000/3", true),
+        ("3/random(1)/5000/3", true),
         ("9/random(1)/5000/3", true),
-        ("1/random(1)/5000/3", false),
-        ("2/leastconn/5000/3", false),
+        ("2/random(1)/5000/3", false),
+        ("3/leastconn/5000/3", false),
     ] {
         status.description = description.to_owned();
         assert_eq!(haproxy::has_settings(&status), is_current, "{description}");

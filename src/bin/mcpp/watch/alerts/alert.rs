@@ -5,7 +5,7 @@
 //! * Labels identify an alert. Everything else may change while it fires.
 //! * Any text may come from a log, so each receiver escapes it for its own format.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use url::Url;
@@ -20,6 +20,15 @@ use mcpp::mcp::calls::counts::labelled_server;
 
 /// The annotation with the link to the dashboard.
 const LINK: &str = "mcpp_url";
+
+/// The annotation with the id of its [incident](crate::watch::health::incidents).
+pub const INCIDENT: &str = "mcpp_incident";
+
+/// The annotation with the tools of that incident, if it has several.
+pub const TOOLS: &str = "mcpp_tools";
+
+/// The annotation with the time of the latest failure.
+pub const LAST_FAILURE: &str = "mcpp_last_failure";
 
 /// Longest link, in bytes.
 const MAX_LINK: usize = 300;
@@ -76,6 +85,20 @@ impl Alert {
         self.annotations.get(name).map(|text| text.trim()).filter(|text| !text.is_empty())
     }
 
+    /// The id that it shares with the alerts of the same server and cause.
+    pub fn incident(&self) -> Option<&str> {
+        self.annotation(INCIDENT)
+    }
+
+    /// The labels of the problem that its summary describes. An incident of several tools has no `tool`.
+    pub fn subject_labels(&self) -> Labels {
+        let mut labels = self.labels.clone();
+        if self.annotation(TOOLS).is_some() {
+            labels.remove("tool");
+        }
+        labels
+    }
+
     /// Adds the link to its server, at its start, in the dashboard at `page`.
     pub fn link_to(&mut self, page: &Url) {
         let mut link = page.to_string();
@@ -120,6 +143,12 @@ impl Alert {
             [self.label("deployment").or(self.label("template")), self.label("tool"), Some(self.name())];
         one_line(&parts.into_iter().flatten().collect::<Vec<_>>().join(": "), MAX_SUMMARY)
     }
+}
+
+/// Keeps the first item of each incident.
+pub fn fold_incidents<T>(items: &mut Vec<T>, alert_of: impl Fn(&T) -> &Alert) {
+    let mut seen = BTreeSet::new();
+    items.retain(|item| alert_of(item).incident().is_none_or(|id| seen.insert(id.to_owned())));
 }
 
 /// Makes untrusted text one line without control characters, truncated to `max_chars` and an ellipsis.

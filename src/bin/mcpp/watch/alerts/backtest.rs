@@ -30,7 +30,7 @@ pub enum BacktestEntry {
 pub struct BacktestSummary {
     /// The first and the last evaluation time.
     pub span: (Nanos, Nanos),
-    /// The number of alerts that fire at the end.
+    /// The number of incidents and other alerts that fire at the end.
     pub still_firing: usize,
     /// Rules that need more than logs.
     pub skipped: Vec<String>,
@@ -53,7 +53,7 @@ pub fn run(
 
     let mut notifier = Simulation::new(&config.notify);
     let mut evaluator = Evaluator::new(Arc::new(config), EvaluatorState::default(), None);
-    *evaluator.upcoming() = recording;
+    evaluator.load_recording(recording, span.1);
     let message = |notification| BacktestEntry::Message(Box::new(notification));
     let (mut time, mut last_event, mut problems) = (span.0 - step, span.0, BTreeSet::new());
     // Counters need a sample before their first increment.
@@ -70,5 +70,7 @@ pub fn run(
         problems.extend(evaluator.problems().cloned());
     }
     notifier.step(time + FINAL_WAIT, &evaluator.to_notify(), &[]).into_iter().map(message).for_each(report);
-    Some(BacktestSummary { span, still_firing: evaluator.alerts(true).count(), skipped, problems })
+    let mut firing = Vec::from_iter(evaluator.alerts(true));
+    super::alert::fold_incidents(&mut firing, |alert| alert);
+    Some(BacktestSummary { span, still_firing: firing.len(), skipped, problems })
 }

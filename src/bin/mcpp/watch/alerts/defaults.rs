@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::alert::Alert;
+use super::alert::{self, Alert};
 use super::instances::{Instance, Violation};
 use super::notify::ReceiverFailure;
 use super::settings::{Actions, DefaultRules, FailureAction, WarningAction};
@@ -265,6 +265,12 @@ impl RuleFacts<'_> {
                     .annotate("resolved", format!("log disk {mount} is below {limit} % again."))
             }
             Subject::Engine => found,
+        };
+        let found = match finding.incident.clone() {
+            Some(incident) => {
+                found.annotate(alert::INCIDENT, incident.id).annotate(alert::TOOLS, incident.tools)
+            }
+            None => found,
         };
         let only_sustains = finding.is_marginal || finding.rule == Rule::Silent && self.is_lagging;
         Violation { since: finding.since, only_sustains, ..found }

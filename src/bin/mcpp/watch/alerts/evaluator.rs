@@ -47,7 +47,7 @@ use mcpp::containers::group::{GroupStatus, ScaleTrigger, managed_groups};
 use mcpp::containers::select::Selection;
 use mcpp::containers::status_collector::DeploymentStatus;
 use mcpp::mcp::calls::counter::MAX_LIVE_ENTRIES;
-use mcpp::mcp::calls::counts::{Pairs, labelled_server};
+use mcpp::mcp::calls::counts::{LogState, Pairs, labelled_server};
 use mcpp::mcp::calls::log_counts::LogCounts;
 
 /// How long a window waits for records that are still being joined or read.
@@ -426,7 +426,16 @@ impl Evaluator {
         self.config.rules.iter().flat_map(Rule::metrics).chain(of_triggers)
     }
 
-    /// The windows that the log clock has not reached. A backtest puts its recording here.
+    /// Takes a recording for a backtest. Of the state at its end, only the evidence for causes holds at earlier times.
+    pub(super) fn load_recording(&mut self, mut recording: LogCounts, end: Nanos) {
+        for log in recording.states.values_mut() {
+            *log = LogState { evidence: std::mem::take(&mut log.evidence), ..LogState::default() };
+        }
+        self.state.health.add_log_states(&mut recording, end);
+        self.state.upcoming = recording;
+    }
+
+    /// The windows that the log clock has not reached.
     pub(super) fn upcoming(&mut self) -> &mut LogCounts {
         &mut self.state.upcoming
     }

@@ -24,7 +24,7 @@ impl FileKind {
         let root = document::parse(&file.text, 0, &mut Diags::default())?;
         if is_filebeat(&root) || PIPELINE_KEYS.iter().any(|key| root.get(key).is_some()) {
             Some(FileKind::Pipeline)
-        } else if root.get("programs").or(root.get("redact")).is_some() {
+        } else if ["programs", "redact", "faults"].iter().any(|key| root.get(key).is_some()) {
             Some(FileKind::Rules)
         } else {
             AlertsDocument::has_known_key(&root).then_some(FileKind::Alerts)

@@ -105,7 +105,7 @@ impl KnownMetrics {
 
 /// Whether a series is counted in the log's own time.
 pub(super) fn uses_log_clock(name: &str) -> bool {
-    matches!(name, "mcp_tool_calls_total" | "mcp_tool_errors_total")
+    matches!(name, "mcp_tool_calls_total" | "mcp_tool_errors_total" | "mcp_tool_caller_errors_total")
         || name.starts_with("mcp_tool_duration_seconds_")
 }
 

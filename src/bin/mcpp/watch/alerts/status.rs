@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::alert::Alert;
 use super::evaluator::EvaluatorState;
+use super::history;
 use crate::watch::health::containers::EndedRun;
 use mcpp::base::event::Nanos;
 use mcpp::base::sorting::SharedSort as _;
@@ -133,9 +134,15 @@ impl MonitorFiles {
         Ok((MonitorFiles { dir: dir.to_owned(), _lock: lock }, state.unwrap_or_default()))
     }
 
-    /// Replaces both files. An error is a complete message.
-    pub fn save(&self, state: &EvaluatorState, status: &MonitorStatus) -> Result<(), String> {
-        let written = self.write(STATE, state);
+    /// Adds the `ended` alerts to the history, and replaces the other files. An error is a complete message.
+    pub fn save(
+        &self,
+        state: &EvaluatorState,
+        status: &MonitorStatus,
+        ended: &[Alert],
+    ) -> Result<(), String> {
+        let appended = history::append(&self.dir, ended, status.updated_at);
+        let written = self.write(STATE, state).and(appended);
         let status_written = self.write(STATUS, status).inspect_err(|_| {
             // An outdated status would suggest that all is well. Removing it needs no space.
             drop(fs::remove_file(self.dir.join(STATUS)));

@@ -7,12 +7,13 @@ use mcpp::mcp::calls::deployments::{DeploymentActivity, Deployments};
 
 /// The metrics that are sampled on the log clock. A signal that a log does not show has no series.
 pub(super) fn counters(all: &Deployments) -> MetricsSnapshot {
-    let (mut calls, mut errors, mut durations) = (Vec::new(), Vec::new(), Vec::new());
+    let [mut calls, mut errors, mut caller_errors, mut durations] = [const { Vec::new() }; 4];
     for (name, own) in &all.deployments {
         for (tool, totals) in &own.totals {
             let number = |count: u64| tool_series(own, name, tool, MetricValue::Number(count as f64));
             calls.extend((totals.calls > 0).then(|| number(totals.calls)));
             errors.push(number(totals.errors));
+            caller_errors.push(number(totals.caller_errors));
             let histogram =
                 totals.durations.to_histogram().map(|all| MetricValue::Histogram(all.into_owned()));
             durations.extend(histogram.map(|value| tool_series(own, name, tool, value)));
@@ -21,6 +22,7 @@ pub(super) fn counters(all: &Deployments) -> MetricsSnapshot {
     let families = vec![
         const { lookup("mcp_tool_calls_total") }.with_series(calls),
         const { lookup("mcp_tool_errors_total") }.with_series(errors),
+        const { lookup("mcp_tool_caller_errors_total") }.with_series(caller_errors),
         const { lookup("mcp_tool_duration_seconds") }.with_series(durations),
     ];
     MetricsSnapshot { families }

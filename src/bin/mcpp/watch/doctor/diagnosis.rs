@@ -58,7 +58,7 @@ pub fn diagnose(deployment: &Deployment, evidence: &Evidence, installation: &Ins
         && let SignalCoverage::Shown { caveat, .. } = &mut diagnosis.signals[Signal::Errors as usize]
     {
         let note = format!(
-            "{} said `success: false` without `isError`, which clients and mcpp count as a success; set `isError: true`",
+            "{} said `success: false` without `isError`, which clients take for a success; set `isError: true`",
             count(evidence.unflagged, "result")
         );
         *caveat = Some(caveat.take().map_or_else(|| note.clone(), |other| format!("{other}; {note}")));

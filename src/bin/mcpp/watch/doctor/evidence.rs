@@ -7,6 +7,7 @@ use aho_corasick::AhoCorasick;
 use regex::bytes::Regex;
 
 use crate::watch::with_defaults::with_defaults;
+use mcpp::base::event::tool_calls::ERROR_MARK;
 use mcpp::base::event::{Batch, Field, RowFlags, Value};
 use mcpp::pipeline::stages::extract::program_catalog;
 
@@ -20,7 +21,7 @@ with_defaults! {
         pub counts: [u64; 3],
         /// Calls without a tool name.
         pub nameless: u64,
-        /// Calls that count as successes, although their results say `success: false`.
+        /// Calls that clients take for successes, although their results say `success: false`.
         pub unflagged: u64,
         /// Rank of the log format that each signal is counted from; 255 for none.
         pub format_ranks: [u8; 3] = [mcpp::base::event::NO_FORMAT; 3],
@@ -166,7 +167,9 @@ impl EvidenceScanner {
                 seen.records += 1;
                 let text = batch.text.plain(row.raw, &mut plain);
                 let is_success = (call || has(Field::TOOL_DURATION)) && !has(Field::TOOL_ERROR);
-                seen.unflagged += u64::from(is_success && denies_success(text));
+                let lacks_flag =
+                    is_success || call && batch.own_value(row, ERROR_MARK.as_bytes()) != Value::Missing;
+                seen.unflagged += u64::from(lacks_flag && denies_success(text));
                 self.scan(text, seen);
             }
         }

@@ -19,9 +19,10 @@ use mcpp::read::{LastMetrics, LogReadError, LogReader};
 const COVERAGE: &str = "mcpp_extract_coverage";
 
 /// The metrics that start at 0, each with its signal.
-const COUNTERS: [(&str, &str); 3] = [
+const COUNTERS: [(&str, &str); 4] = [
     ("mcp_tool_calls_total", "calls"),
     ("mcp_tool_errors_total", "errors"),
+    ("mcp_tool_caller_errors_total", "errors"),
     ("mcp_tool_duration_seconds", "duration"),
 ];
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::watch::alerts::alert::Alert;
+use crate::watch::alerts::alert::{Alert, TOOLS, fold_incidents};
 use crate::watch::alerts::status::read_all;
 use crate::watch::health::containers::EndedRun;
 use crate::watch::health::{DeploymentHealth, Finding, Rule, Severity, Subject};
@@ -124,10 +124,15 @@ impl FiringAlert {
     /// Whether it is the default alert that reports `finding`.
     pub(crate) fn repeats(&self, finding: &Finding) -> bool {
         let (name, label) = (self.alert.name(), |name| self.alert.label(name));
+        if finding.incident.as_ref().is_some_and(|own| self.alert.incident() == Some(&own.id)) {
+            return true;
+        }
+        let tools = self.alert.annotation(TOOLS).or(label("tool")).unwrap_or_default();
         let has_subject = match &finding.subject {
             Subject::Deployment(name) => label("deployment") == Some(name),
             Subject::Tool(tool) => {
-                self.subject() == Some(&finding.service.id.name) && label("tool").unwrap_or_default() == tool
+                self.subject() == Some(&finding.service.id.name)
+                    && (tools == tool || tools.split(", ").any(|own| own == tool))
             }
             Subject::Service => self.subject() == Some(&finding.service.id.name),
             Subject::Disk(mount) => label("mountpoint") == Some(mount),
@@ -209,6 +214,8 @@ pub(crate) fn read(data_dir: &Path, now: Nanos) -> Monitors {
         let is_new = seen.insert((labels, one.containers.clone()));
         is_new || one.alert.is_critical()
     });
+    fold_incidents(&mut alerts, |one| &one.alert);
+    alerts.iter_mut().for_each(|one| one.alert.labels = one.alert.subject_labels());
     Monitors { alerts, notes, ended_runs, engines: polled }
 }
 

@@ -24,7 +24,7 @@ const FAST: f64 = 1.0;
 pub enum Verdict {
     /// The canary is not worse.
     Good,
-    /// It has had too few calls.
+    /// It has had too few calls whose outcome is known.
     Unknown,
     /// It fails more often.
     Fails,
@@ -60,19 +60,19 @@ impl ToolTrial {
         let has_more = |errors: fn(&ToolCounts) -> u64| {
             // An answer that one official client accepts withdraws no canary.
             let errors = |counts: &ToolCounts| errors(counts).saturating_sub(counts.details.tolerated);
-            let rate = |counts: &ToolCounts| errors(counts) as f64 / counts.calls.max(1) as f64;
+            let rate = |counts: &ToolCounts| errors(counts) as f64 / counts.ended().max(1) as f64;
             // A new tool has nothing to compare with, so most of its calls have to fail.
             errors(canary) >= MIN_FAILURES
                 && rate(canary) > if live.accepted() > 0 { FACTOR * rate(live) } else { 0.5 }
         };
         let [own, usual] = [canary, live]
-            .map(|counts| counts.durations.quantile(0.95).filter(|_| counts.calls >= MIN_CALLS));
+            .map(|counts| counts.durations.quantile(0.95).filter(|_| counts.ended() >= MIN_CALLS));
         // Callers make the same mistakes with both versions, so more rejected calls mean that the canary demands more.
         if has_more(|counts| counts.failures) || has_more(ToolCounts::errors) {
             Verdict::Fails
         } else if own.zip(usual).is_some_and(|(own, usual)| own > FAST && own > FACTOR * usual) {
             Verdict::Slower
-        } else if canary.calls >= MIN_CALLS {
+        } else if canary.ended() >= MIN_CALLS {
             Verdict::Good
         } else {
             Verdict::Unknown
@@ -97,9 +97,9 @@ impl CanaryTrial {
                 Verdict::Fails => Some(format!(
                     "{tool} fails in {} of {} calls (live: {} of {})",
                     canary.errors(),
-                    canary.calls,
+                    canary.ended(),
                     live.errors(),
-                    live.calls
+                    live.ended()
                 )),
                 Verdict::Slower => {
                     Some(format!("{tool} has a p95 of {} (live: {})", time(canary), time(live)))

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::containers::Container;
 use super::{
     EnginePoll, Facts, Finding, Health, HealthLevel, HealthSettings, HealthState, Rule, conversation_rules,
-    tool_rules, unserved, workload_rules,
+    incidents, tool_rules, unserved, workload_rules,
 };
 use mcpp::base::event::ServerId;
 use mcpp::base::sorting::SharedSort as _;
@@ -13,6 +13,7 @@ use mcpp::containers::Deployment;
 use mcpp::containers::deployment::HealthCheck;
 use mcpp::containers::resource_usage::Machine;
 use mcpp::containers::status_collector::DeploymentStatus;
+use mcpp::mcp::calls::access_log::AccessFailures;
 use mcpp::mcp::calls::counts::Service;
 use mcpp::mcp::calls::deployments::{DeploymentActivity, RecentCalls};
 
@@ -89,6 +90,7 @@ impl<'a> Facts<'a> {
                 findings.push(broken);
             }
             findings.shared_sort_by_key(|finding| finding.severity);
+            incidents::fold(&mut findings);
             (container, Health(findings))
         };
         self.containers().map(assess).collect()
@@ -130,14 +132,16 @@ impl<'a> Facts<'a> {
         }
         let Some(tool) = finding.tool() else {
             let errors = own.totals.values().map(|tool| tool.last_failure.max(tool.last_rejection));
+            let last_request =
+                AccessFailures::find(own.access.iter().map(|(end, counts)| (*end, *counts))).latest;
+            let errors = errors.chain(last_request.map(|(time, _)| time));
             return errors.chain([own.last_failed_attempt, own.log.refused.current().last]).max()
                 >= finding.since
                 || own.log.in_flight.as_ref().is_some_and(|open| !open.is_empty());
         };
         let totals = own.totals.get(tool);
         let history = self.state.history.services.get(&finding.service).and_then(|all| all.tools.get(tool));
-        let error_texts_since = history.and_then(|tool| tool.marked_in_a_row).map(|streak| streak.since);
-        if finding.rule == Rule::Slower || error_texts_since.is_some() && error_texts_since == finding.since {
+        if finding.rule == Rule::Slower {
             return totals.map(|one| one.last_seen) >= finding.since;
         }
         // A rejection or an open call is no part of an outage.
@@ -163,6 +167,7 @@ impl<'a> Facts<'a> {
             let mut findings = tools.get(&own.service).cloned().unwrap_or_default();
             findings.retain(|finding| self.contributes(own, finding));
             findings.shared_sort_by_key(|finding| finding.severity);
+            incidents::fold(&mut findings);
             (id, own, Health(findings))
         };
         self.state.activity.deployments.iter().map(assess).collect()

@@ -67,6 +67,15 @@ impl Rule {
     }
 }
 
+/// The [incident](super::incidents) of a finding.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Incident {
+    /// The same for all findings of one server and cause.
+    pub id: String,
+    /// The names of its tools; empty if it has only one.
+    pub tools: String,
+}
+
 /// How bad a finding is, worst first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Severity {
@@ -184,6 +193,10 @@ pub struct Finding {
     pub why: String,
     /// The causes in the log's words, one per line, most frequent first. Secrets are masked.
     pub cause: String,
+    /// Why a logged line is taken for the cause; empty if none is.
+    pub evidence: String,
+    /// The incident that it is a part of.
+    pub incident: Option<Incident>,
     /// The condition is too weak to report, but not over: it only keeps an alert firing.
     pub is_marginal: bool,
 }
@@ -212,8 +225,15 @@ impl Finding {
             since: None,
             why,
             cause: String::new(),
+            evidence: String::new(),
+            incident: None,
             is_marginal: false,
         }
+    }
+
+    /// Whether its words are those of an incident of several tools.
+    pub fn has_several_tools(&self) -> bool {
+        self.incident.as_ref().is_some_and(|incident| !incident.tools.is_empty())
     }
 
     /// The tool, if it is about one.
@@ -234,18 +254,27 @@ impl Health {
 
     /// Describes the findings of the worst level.
     pub fn reasons(&self) -> Vec<&str> {
-        let worst = self.0.iter().filter(|finding| finding.severity.level() == self.level());
-        worst.map(|finding| finding.why.as_str()).collect()
+        self.worst().map(|finding| finding.why.as_str()).collect()
+    }
+
+    /// The share of failed calls says nothing more than an incident.
+    fn worst(&self) -> impl Iterator<Item = &Finding> {
+        let has_incident = self.0.iter().any(|finding| finding.incident.is_some());
+        self.0.iter().filter(move |finding| {
+            finding.severity.level() == self.level() && !(has_incident && finding.rule == Rule::ToolErrors)
+        })
     }
 
     /// The causes of those findings, without repetitions. Among several findings, a tool's cause starts with its name.
     pub fn causes(&self) -> Vec<String> {
-        let worst = Vec::from_iter(self.0.iter().filter(|finding| finding.severity.level() == self.level()));
+        let worst = Vec::from_iter(self.worst());
         let mut causes = Vec::new();
         for finding in &worst {
             for line in finding.cause.lines().filter(|line| !line.is_empty()) {
                 let cause = match &finding.subject {
-                    Subject::Tool(name) if worst.len() > 1 => format!("{}: {line}", tool_name(name)),
+                    Subject::Tool(name) if worst.len() > 1 && !finding.has_several_tools() => {
+                        format!("{}: {line}", tool_name(name))
+                    }
                     _ => line.to_owned(),
                 };
                 if !causes.contains(&cause) {

@@ -6,17 +6,21 @@
 //!   improvement. A steady share near the threshold is therefore one outage, and a repair shows after a few calls.
 //! * It expires after one window without a failure, because a log may show no successes. If it then returns, the calls
 //!   come in sessions or the pause was chance, and only a much longer pause ends it.
+//! * It begins with the first failure that has its cause, not with earlier background failures.
 //! * When the share of failures doubles, a new outage replaces the old one, so that a lasting problem hides no worse one.
 
 mod urgency;
 
-use std::collections::BTreeSet;
 use std::collections::btree_map::Range;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::thresholds::ToolFailing;
 use mcpp::base::event::{Nanos, nanos};
+use mcpp::mcp::calls::call_details::Users;
+use mcpp::mcp::calls::causes::is_class;
 use mcpp::mcp::calls::counts::ToolCounts;
-use mcpp::mcp::calls::history::{Outage, Tally, ToolHistory, Urgency};
+use mcpp::mcp::calls::history::{Outage, ServiceHistory, Tally, ToolHistory, Urgency};
+use mcpp::mcp::calls::outcome::surprise;
 
 /// Chance is ruled out below a probability of e^-16, about one in ten million.
 const CONVINCING: f64 = 16.0;
@@ -27,9 +31,7 @@ const MAX_KNOWN_CAUSES: usize = 32;
 
 /// Whether calls that fail with the probability `expected` cannot plausibly give these counts (Chernoff bound).
 fn is_unlike(seen: Tally, expected: f64) -> bool {
-    let term = |own: f64, other: f64| if own > 0.0 { own * (own / other).ln() } else { 0.0 };
-    seen.calls() as f64 * (term(seen.share(), expected) + term(1.0 - seen.share(), 1.0 - expected))
-        > CONVINCING
+    seen.calls() as f64 * surprise(seen.share(), expected) > CONVINCING
 }
 
 /// Whether an outage lasts at `now`.
@@ -72,6 +74,40 @@ pub(super) fn track(tool: &mut ToolHistory, limits: ToolFailing) {
     (tool.outage, tool.streak) = (outage, streak);
     tool.unusual = unusual;
     tool.tracked_until = tool.windows.last_key_value().map_or(0, |(end, _)| *end);
+}
+
+/// The key of the cause of most failures in some windows. It is empty if they have no text, and `None` if no cause leads.
+pub(super) fn main_cause<'a>(windows: impl Iterator<Item = &'a ToolCounts>) -> Option<String> {
+    let windows = Vec::from_iter(windows);
+    let mut counts = BTreeMap::<_, u64>::new();
+    for (key, cause) in ToolCounts::causes_of(windows.iter().copied()) {
+        *counts.entry((!is_class(&cause.latest.1), key)).or_default() += cause.count;
+    }
+    if counts.is_empty() {
+        return Some(String::new());
+    }
+
+    let failures: u64 = windows.iter().map(|counts| counts.failures).sum();
+    let leading = counts.into_iter().filter(|(_, count)| 2 * count > failures);
+    leading.max_by_key(|((has_words, _), count)| (*has_words, *count)).map(|((_, key), _)| key.clone())
+}
+
+/// Ends the outages whose cause another tool has shown to be repaired since their last failure. A rarely called tool would
+/// otherwise delay the end of its incident.
+pub(super) fn end_repaired(history: &mut ServiceHistory) {
+    let outages = history.tools.values().filter_map(|tool| tool.outage.as_ref());
+    let mut repairs = BTreeMap::<String, Nanos>::new();
+    for outage in outages.filter(|outage| outage.is_over) {
+        if let Some(cause) = outage.main_cause.as_ref().filter(|cause| !cause.is_empty()) {
+            let time = repairs.entry(cause.clone()).or_default();
+            *time = outage.last_failure.max(*time);
+        }
+    }
+
+    for outage in history.tools.values_mut().filter_map(|tool| tool.outage.as_mut()) {
+        let repair = outage.main_cause.as_ref().and_then(|cause| repairs.get(cause));
+        outage.is_over |= repair.is_some_and(|time| outage.last_failure <= *time);
+    }
 }
 
 /// One window of a tool.
@@ -150,7 +186,39 @@ impl TrackedWindow<'_> {
         (onset, sum, is_sudden)
     }
 
-    fn new_outage(&self, (since, own): (Nanos, Tally)) -> Outage {
+    /// The cause of the latest failures after a time.
+    fn latest_cause(&self, after: Nanos) -> Option<String> {
+        let mut failures = 0;
+        let is_needed = |counts: &&ToolCounts| {
+            failures += counts.failures;
+            failures - counts.failures < self.limits.failures
+        };
+        main_cause(self.recent(after).rev().map(|(_, counts)| counts).take_while(is_needed))
+    }
+
+    /// Moves an onset past the windows that lack its cause.
+    fn skip_other_causes(&self, (since, own): (Nanos, Tally), cause: &str) -> (Nanos, Tally) {
+        let Some((&end, first)) = self.recent(since - 1).find(|(_, counts)| counts.has_cause(cause)) else {
+            return (since, own);
+        };
+        let Some(later) = first.first_failure.filter(|time| *time > since) else { return (since, own) };
+        let sum = self.recent(end - 1).fold(Tally::default(), |sum, (_, counts)| sum + Tally::from(counts));
+        (later, Tally { accepted: sum.accepted - first.runs.calls_before, ..sum })
+    }
+
+    fn new_outage(&self, onset: (Nanos, Tally)) -> Outage {
+        let main_cause = self.latest_cause(onset.0 - 1);
+        // Among several lasting causes, any may lead for a while.
+        let is_new = |cause: &&str| {
+            let (later, own) = self.skip_other_causes(onset, cause);
+            let count = self.recent(later - 1).map(|(_, counts)| counts.failures_of(cause)).sum::<u64>();
+            4 * count >= 3 * own.failures.unsigned_abs()
+        };
+        let (since, own) =
+            main_cause.as_deref().filter(is_new).map_or(onset, |cause| self.skip_other_causes(onset, cause));
+
+        let mut users = Users::default();
+        self.recent(since - 1).for_each(|(_, counts)| users.add(&counts.details.users));
         let causes: BTreeSet<_> =
             self.recent(since - 1).flat_map(|(_, counts)| counts.all_causes().map(|(key, _)| key)).collect();
         let causes = causes.into_iter().take(MAX_KNOWN_CAUSES).cloned().collect();
@@ -162,9 +230,18 @@ impl TrackedWindow<'_> {
             calm,
             calm_since: self.end,
             causes,
+            main_cause,
+            users,
             urgency: Urgency::Explained,
             ..Outage::default()
         }
+    }
+
+    /// Whether a later outage has a cause that the failures of an `earlier` one have lacked.
+    fn has_other_cause(&self, later: &Outage, earlier: &Outage) -> bool {
+        let Some(cause) = later.main_cause.as_deref().filter(|cause| !cause.is_empty()) else { return false };
+        let first = self.recent(earlier.since - 1).find(|(_, counts)| counts.has_cause(cause));
+        later.since > earlier.since && first.is_some_and(|(end, _)| *end >= later.since)
     }
 
     /// Applies the window to a lasting outage.
@@ -175,7 +252,10 @@ impl TrackedWindow<'_> {
         let usual = before.failures as f64 / (before.calls() + 1) as f64;
         if self.counts.failures > 0 {
             let (onset, recent, is_worse) = self.find_onset(0, 2.0 * usual, 2.0 * usual);
-            if let Some(onset) = onset.filter(|_| is_worse && self.end - outage.since > within) {
+            let worse = onset.filter(|_| is_worse).map(|onset| self.new_outage(onset));
+            if let Some(worse) =
+                worse.filter(|worse| self.end - outage.since > within || self.has_other_cause(worse, outage))
+            {
                 // A new cause has already announced it.
                 let new_cause_since = outage.new_cause_since.filter(|since| self.end - since < within);
                 let (milder_share, is_relapse) = (outage.milder_share.or(Some(usual)), outage.is_relapse);
@@ -185,7 +265,7 @@ impl TrackedWindow<'_> {
                     is_relapse,
                     urgency: outage.urgency,
                     end_of_past: outage.end_of_past,
-                    ..self.new_outage(onset)
+                    ..worse
                 };
                 return;
             }
@@ -194,6 +274,9 @@ impl TrackedWindow<'_> {
                 outage.last_failure = outage.last_failure.max(self.end);
             }
             self.note_causes(outage, usual);
+            outage.users.add(&self.counts.details.users);
+            outage.main_cause =
+                main_cause(self.recent(outage.start_of_cause().0 - 1).map(|(_, counts)| counts));
         }
         if after.share() > limits.percent / 200.0 || self.has_long_run(self.counts) {
             (outage.calm, outage.calm_since) = (self.total, self.end);
@@ -226,7 +309,16 @@ impl TrackedWindow<'_> {
             if own >= self.limits.failures {
                 outage.causes.insert(key.clone());
                 let is_new = own * 10 >= all.failures.unsigned_abs() * 9 && all.share() >= usual * 0.75;
-                outage.new_cause_since = is_new.then_some(first.latest.0).or(outage.new_cause_since);
+                if is_new {
+                    let of_first = Tally {
+                        accepted: first.count.cast_signed(),
+                        failures: first.count.cast_signed(),
+                        ..Tally::default()
+                    };
+                    outage.new_cause_since = Some(first.latest.0);
+                    outage.new_cause_start = Some(self.total - all - of_first);
+                    outage.users = self.counts.details.users.clone();
+                }
             }
         }
     }

@@ -2,9 +2,12 @@
 
 use chrono::{Local, TimeZone as _};
 
-use mcpp::base::event::{DAY, MINUTE, Nanos};
+use mcpp::base::event::{DAY, ErrorClass, MINUTE, Nanos};
+use mcpp::base::text::human::NO_TEXT;
 use mcpp::mcp::calls::causes::{is_class, is_unanswered, top_causes};
 use mcpp::mcp::calls::periods::COARSE_STEP;
+
+const LOST: &str = "lost: the server is unreachable, or has ended during the call";
 
 /// Formats the local time of day: `03:05`.
 pub fn time_of_day(time: Nanos) -> String {
@@ -24,8 +27,11 @@ pub fn tool_name(tool: &str) -> &str {
 
 /// Quotes the most frequent of the error texts. If they are only classes, it says how to get the server's words.
 pub fn quote_causes(mut texts: Vec<(&str, u64)>) -> String {
-    if !texts.is_empty() && texts.iter().all(|(text, _)| is_unanswered(text)) {
-        return top_causes(texts.into_iter());
+    if !texts.is_empty()
+        && texts.iter().all(|(text, _)| is_unanswered(text) || is_class(text) && text.contains(NO_TEXT))
+    {
+        let explain = |(text, count)| (if text == ErrorClass::Lost.as_str() { LOST } else { text }, count);
+        return top_causes(texts.into_iter().map(explain));
     }
     if texts.iter().all(|(text, _)| is_class(text)) {
         let hint =

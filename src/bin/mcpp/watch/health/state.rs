@@ -63,6 +63,9 @@ impl HealthState {
         while let Some(((end, emitter), traffic)) = counts.traffic.pop_until(until) {
             self.history.add_traffic(end, &emitter, traffic);
             let Some(own) = self.activity.touch(&emitter.deployment, end) else { continue };
+            if !traffic.access.is_empty() {
+                own.access.entry(end).or_default().merge(traffic.access);
+            }
             if emitter.service.is_template || !own.service.is_template {
                 own.service = emitter.service;
             }
@@ -87,11 +90,13 @@ impl HealthState {
             for (name, tool) in &mut history.tools {
                 outages::track(tool, settings.tool_limits(service, Some(name)));
             }
+            outages::end_repaired(history);
         }
         self.history.expire(now, limits.tool_rule_window());
         let tools = self.history.services.values_mut().flat_map(|service| service.tools.values_mut());
         tools.for_each(|tool| Slowdown::track(tool, limits.slower, now));
-        self.activity.expire(now, WindowRetention { sums: shown.sums.max(limits.tool_window), ..shown });
+        let sums = shown.sums.max(limits.tool_window).max(limits.tool_rule_window());
+        self.activity.expire(now, WindowRetention { sums, ..shown });
     }
 
     /// Adds all windows at once, for a view that shows calls as they arrive.

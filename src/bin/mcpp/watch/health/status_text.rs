@@ -58,6 +58,7 @@ pub fn to_facts(status: &DeploymentHealth, detailed: bool) -> Vec<(&'static str,
         one.exit_code.filter(|_| one.state != ContainerState::Running).map(|code| code.to_string()),
     );
     if detailed {
+        status.health.0.iter().for_each(|finding| add("Evidence", Some(finding.evidence.clone())));
         pods(status).for_each(|pod| add("Pod", Some(pod)));
         clients(status).for_each(|client| add("Client", Some(client)));
         add("Sessions", open_sessions(status));

@@ -10,6 +10,9 @@ use mcpp::base::config::{Interval, Size};
 use mcpp::base::event::{MINUTE, Nanos, nanos};
 use mcpp::containers::liveness::ProbeLimits;
 
+/// A client corrects its own mistake, and a server restarts, within this time.
+pub(super) const CORRECTION_TIME: Nanos = MINUTE;
+
 with_defaults! {
     /// The thresholds of all rules.
     #[derive(Clone, Copy, Debug)]

@@ -2,10 +2,11 @@
 
 use super::finding::about_tool;
 use super::open_calls::{self, OverdueCalls};
-use super::phrases::{past_time, quote_causes};
+use super::own_lines::Account;
+use super::phrases::past_time;
 use super::slowdown::Slowdown;
-use super::unserved::CORRECTION_TIME;
-use super::{Facts, Finding, Rule, Severity, Subject, outages, own_lines};
+use super::thresholds::CORRECTION_TIME;
+use super::{Facts, Finding, Rule, Severity, Subject, incidents, outages, own_lines};
 use mcpp::base::event::{DAY, ErrorClass, nanos};
 use mcpp::base::text::human::time_span;
 use mcpp::base::wording::count;
@@ -29,7 +30,6 @@ pub fn failing(facts: &Facts<'_>) -> Vec<Finding> {
             outage(facts, service, name, tool),
             rejecting(facts, service, name, tool),
             calls.and_then(|calls| unanswered(facts, service, name, tool, &calls)),
-            failing_in_words(facts, service, name, tool),
         ];
         all.extend(found.into_iter().flatten().min_by_key(|one| one.severity));
     }
@@ -46,6 +46,7 @@ pub fn failing(facts: &Facts<'_>) -> Vec<Finding> {
             all.push(found);
         }
     }
+    incidents::assign(facts, &mut all);
     all
 }
 
@@ -68,36 +69,11 @@ fn rejecting(facts: &Facts<'_>, service: &Service, name: &str, tool: &ToolHistor
     let problem =
         format!("rejects every call {reason}, {errors} since {}", past_time(streak.since, facts.now));
     let words = tool.last_rejection.iter().filter(|(time, _)| *time > tool.last_success);
-    let words = quote_causes(words.map(|(_, text)| (text.as_str(), 1)).collect());
-    Some(Finding {
-        since: Some(streak.since),
-        cause: format!(
-            "{words}\nIt worked until {}.",
-            past_time(tool.last_success.min(facts.now), facts.now)
-        ),
-        ..about_tool(Rule::ToolFailing, Severity::Failing, service, name, &problem)
-    })
-}
-
-/// Reports a tool whose results all report an error without `isError`, unless that may be its job.
-fn failing_in_words(facts: &Facts<'_>, service: &Service, name: &str, tool: &ToolHistory) -> Option<Finding> {
-    let lower_name = name.to_ascii_lowercase();
-    let may_quote_errors =
-        ["err", "exception", "fail", "crash", "trace", "log"].iter().any(|word| lower_name.contains(word));
-    let streak = tool.marked_in_a_row.filter(|_| tool.has_plain_result || !may_quote_errors)?;
-    let limits = facts.settings.tool_limits(service, Some(name));
-    if streak.failures / 2 < limits.failures || facts.now - streak.until >= nanos(limits.within.0) {
-        return None;
-    }
-
-    let problem =
-        format!("returns only error texts, {} since {}", streak.failures, past_time(streak.since, facts.now));
-    Some(Finding {
-        since: Some(streak.since),
-        cause: "They lack `isError`, so clients take them for results. `--results` makes the relay log them."
-            .to_owned(),
-        ..about_tool(Rule::ToolFailing, Severity::Warning, service, name, &problem)
-    })
+    let said = words.map(|(_, text)| (text.as_str(), 1)).collect();
+    let mut account = Account::of_failures(facts, service, [name], tool.last_success, said);
+    account.text += &format!("\nIt worked until {}.", past_time(tool.last_success.min(facts.now), facts.now));
+    let found = about_tool(Rule::ToolFailing, Severity::Failing, service, name, &problem);
+    Some(account.explain(Finding { since: Some(streak.since), ..found }))
 }
 
 /// Reports a tool with many overdue calls, or with one that takes twice its longest success while no other succeeds.
@@ -132,18 +108,19 @@ fn outage(facts: &Facts<'_>, service: &Service, name: &str, tool: &ToolHistory) 
     let start = outage.new_cause_since.unwrap_or(outage.since);
     let causes = ToolCounts::causes_of(tool.after(start - 1));
     let said = causes.map(|(_, cause)| (cause.latest.1.as_str(), cause.count)).collect();
-    let mut cause = own_lines::account_of_failures(facts, service, [name], start, said);
-    let own = tool.total() - outage.start;
+    let mut account = Account::of_failures(facts, service, [name], start, said);
+    let (since, before) = outage.start_of_cause();
+    let own = tool.total() - before;
     let share = if own.accepted > 0 {
         format!("{} of {}", own.failures, own.calls())
     } else {
-        cause += "\nIts log shows failures but not calls, so their share is unknown.";
+        account.text += "\nIts log shows failures but not calls, so their share is unknown.";
         count(own.failures.unsigned_abs(), "time")
     };
-    let problem = format!("fails, {share} since {}", past_time(outage.since, facts.now));
+    let problem = format!("fails, {share} since {}", past_time(since, facts.now));
     let severity = if outage.urgency.pages() { Severity::Failing } else { Severity::Warning };
     let found = about_tool(Rule::ToolFailing, severity, service, name, &problem);
-    Some(Finding { since: Some(outage.since), cause, ..found })
+    Some(account.explain(Finding { since: Some(outage.since), ..found }))
 }
 
 /// Finds the tools that are slower than on the previous days, or else than in their earliest calls.

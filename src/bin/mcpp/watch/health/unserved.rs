@@ -9,10 +9,12 @@ use hyper::StatusCode;
 
 use super::containers::Container;
 use super::open_calls::{self, OverdueCalls};
+use super::own_lines::Account;
 use super::phrases::past_time;
-use super::{Facts, Finding, Rule, Severity, Subject, own_lines};
+use super::thresholds::CORRECTION_TIME;
+use super::{Facts, Finding, Rule, Severity, Subject, incidents, own_lines};
 use mcpp::base::event::tool_calls::STATELESS_REVISION;
-use mcpp::base::event::{MINUTE, Nanos, nanos};
+use mcpp::base::event::{Nanos, nanos};
 use mcpp::base::wording::count;
 use mcpp::mcp::calls::causes::is_class;
 use mcpp::mcp::calls::conversation::attempts::{
@@ -22,8 +24,6 @@ use mcpp::mcp::calls::conversation::client_kinds::ClientKind;
 use mcpp::mcp::calls::counts::{Merge as _, Service, ToolCounts};
 use mcpp::mcp::calls::history::{ServiceHistory, ToolHistory};
 
-/// A client corrects its own mistake, and a server restarts, within this time.
-pub(super) const CORRECTION_TIME: Nanos = MINUTE;
 /// The kinds of client that a finding names.
 const NAMED_KINDS: usize = 2;
 
@@ -80,12 +80,13 @@ pub fn find(facts: &Facts<'_>, reported: impl FnOnce() -> Vec<Finding>) -> Vec<F
         let severity = if is_harmless { Severity::Warning } else { Severity::Failing };
         let why =
             format!("{} since {}", describe(&failed, unanswered, is_refusing), past_time(since, facts.now));
-        Some(Finding {
-            since: Some(since),
-            cause: cause(facts, service, history, &failed, since),
-            is_marginal,
-            ..Finding::new(Rule::RequestsRefused, severity, service, Subject::Service, why)
-        })
+        let found = Finding::new(Rule::RequestsRefused, severity, service, Subject::Service, why);
+        let account = account(facts, service, history, &failed, since);
+        let mut found = account.explain(Finding { since: Some(since), is_marginal, ..found });
+        if failed.calls > failed.requests + failed.rejections + unanswered {
+            incidents::join(history, &mut found, &reported);
+        }
+        Some(found)
     };
     let services = facts.state.history.services.iter();
     let mut all = Vec::from_iter(services.filter_map(|(service, history)| {
@@ -95,7 +96,9 @@ pub fn find(facts: &Facts<'_>, reported: impl FnOnce() -> Vec<Finding>) -> Vec<F
     }));
 
     let deployments = facts.state.activity.deployments.values();
-    for found in deployments.filter_map(|own| own_lines::refused_clients(facts, own)) {
+    for found in deployments.filter_map(|own| {
+        own_lines::refused_clients(facts, own).or_else(|| own_lines::failed_requests(facts, own))
+    }) {
         if all.iter().all(|known| known.service != found.service) {
             all.push(found);
         }
@@ -120,11 +123,8 @@ pub fn broken_handshakes(facts: &Facts<'_>, container: &Container<'_>) -> Option
     }
 
     let why = format!("{} since {}", describe(&failed, 0, false), past_time(since, facts.now));
-    Some(Finding {
-        since: Some(since),
-        cause: cause(facts, service, history, &failed, since),
-        ..Finding::new(Rule::RequestsRefused, Severity::Down, service, Subject::Service, why)
-    })
+    let found = Finding::new(Rule::RequestsRefused, Severity::Down, service, Subject::Service, why);
+    Some(account(facts, service, history, &failed, since).explain(Finding { since: Some(since), ..found }))
 }
 
 /// Whether only kinds of client get nothing that were never served, such as an uptime check, and that is no news.
@@ -218,11 +218,9 @@ fn flaky_handshakes(facts: &Facts<'_>, service: &Service, history: &ServiceHisto
         past_time(since, facts.now)
     );
     let said = Vec::from_iter(Some((latest.text.as_str(), 1)).filter(|(text, _)| !text.is_empty()));
-    Some(Finding {
-        since: Some(since),
-        cause: own_lines::account_of_failures(facts, service, [latest.name.as_str()], since, said),
-        ..Finding::new(Rule::RequestsRefused, Severity::Warning, service, Subject::Service, why)
-    })
+    let account = Account::of_failures(facts, service, [latest.name.as_str()], since, said);
+    let found = Finding::new(Rule::RequestsRefused, Severity::Warning, service, Subject::Service, why);
+    Some(account.explain(Finding { since: Some(since), ..found }))
 }
 
 fn describe_requests(failed: &FailedAttempts) -> Option<String> {
@@ -248,13 +246,13 @@ fn describe(failed: &FailedAttempts, unanswered: u64, is_refusing: bool) -> Stri
 }
 
 /// The words of the failures, or else the server's own errors during them.
-fn cause(
+fn account(
     facts: &Facts<'_>,
     service: &Service,
     history: &ServiceHistory,
     failed: &FailedAttempts,
     since: Nanos,
-) -> String {
+) -> Account {
     let of_tools = history.tools.values().flat_map(|tool| ToolCounts::causes_of(tool.after(since - 1)));
     let mut texts = Vec::from_iter(of_tools.map(|(_, cause)| (cause.latest.1.as_str(), cause.count)));
     let rejections = history.tools.values().filter_map(|tool| tool.last_rejection.as_ref());
@@ -269,8 +267,8 @@ fn cause(
         );
     }
     if texts.is_empty() && failed.calls + failed.requests + failed.rejections == 0 {
-        return String::new();
+        return Account::default();
     }
     let names = history.tools.keys().chain(failed.latest.iter().map(|latest| &latest.name));
-    own_lines::account_of_failures(facts, service, names.map(String::as_str), since, texts)
+    Account::of_failures(facts, service, names.map(String::as_str), since, texts)
 }

@@ -168,6 +168,7 @@ impl ReplicaSummary<'_> {
                 findings.push(finding.clone());
             }
         }
+        super::incidents::fold(&mut findings);
         (chosen, findings)
     }
 }

@@ -49,7 +49,7 @@ impl CommandFlags {
         if !self.data_dir.is_empty() || has_several {
             let to_target =
                 if has_several { SilenceTarget::for_alert_among_engines } else { SilenceTarget::for_alert };
-            let command = to_target(&alert.labels).to_command() + &self.data_dir;
+            let command = to_target(&alert.subject_labels()).to_command() + &self.data_dir;
             alert.annotations.entry("silence".to_owned()).or_insert(command);
         }
         if let Some(page) = &self.page {

@@ -1,7 +1,7 @@
 //! Records samples of the containers that a pipeline or a monitor follows, for `mcpp metrics --duration`.
 //!
 //! * The recorder runs on its own thread, outside the pipeline. Any failure is retried a minute later.
-//! * Containers are sampled as in `mcpp status`; tool call counts come from the pipeline's checkpoint.
+//! * Containers are sampled as in `mcpp status`, with the firing alerts; tool call counts come from the pipeline's checkpoint.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -12,8 +12,8 @@ use tokio::time::Instant;
 
 use super::sample::{TrendSample, now};
 use super::store::{self, STEP};
-use crate::watch::fleet::tool_counts;
 use crate::watch::fleet::tool_metrics::ToolsByDeployment;
+use crate::watch::fleet::{monitors, tool_counts};
 use crate::watch::health::{DeploymentHealth, Facts, HealthSettings, HealthState};
 use crate::watch::polls::{EngineWatch, WatchSettings};
 use mcpp::base::event::{ServerId, unix_now};
@@ -126,7 +126,11 @@ impl RecordedContainers {
             );
         }
         self.health.update(&polls, now, &settings);
-        let all = Facts { now, settings: &settings, state: &self.health, engines: &polls }.deployments();
+        let mut all = Facts { now, settings: &settings, state: &self.health, engines: &polls }.deployments();
+        // The monitor also probes the servers, and reads their logs.
+        if let Some(data_dir) = state.home.parent() {
+            monitors::add_findings(&monitors::read(data_dir, now).alerts, &mut all);
+        }
         let row = |one: &DeploymentHealth| {
             TrendSample::new(time, &one.deployment, Some(one), tools.get(&one.deployment.scoped_name()))
         };

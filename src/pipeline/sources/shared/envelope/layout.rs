@@ -29,6 +29,7 @@ pub(crate) enum Part {
     Tool,
     Call,
     Error,
+    Fault,
     Milliseconds,
     Nanoseconds,
     Kind,

@@ -39,6 +39,7 @@ parts:
   tool: [mcp.tool.name, tool, gen_ai.tool.name, gen_ai_tool_name]
   call: [mcp.tool.call, tool_call, mcp_tool_call]
   error: [mcp.tool.error, tool_error]
+  fault: [mcp.tool.fault, tool_fault, mcp_tool_fault]
   milliseconds: [mcp.tool.duration_ms, tool_duration_ms]
   nanoseconds: [mcp.tool.duration, mcp_tool_duration, event.duration]
   kind: [mcp.kind, event.kind, event_kind]

@@ -83,6 +83,7 @@ impl OpenedRow<'_> {
             ("tool", tool.map(Value::String)),
             ("tool_call", call.map(Value::Bool)),
             ("tool_error", parts.take(Part::Error, to_class).map(Value::String)),
+            ("tool_fault", parts.take(Part::Fault, to_text).map(Value::String)),
             ("tool_duration_ms", duration.map(|number| Value::Number(number.to_string().into()))),
             ("event.kind", parts.take(Part::Kind, to_text).map(Value::String)),
             ("cut", None),

@@ -20,6 +20,7 @@ struct ExportMembers {
     tool: Option<u32>,
     call: Option<u32>,
     error: Option<u32>,
+    fault: Option<u32>,
     duration: Option<u32>,
     /// A program that has rewritten the export may have quoted its numbers.
     quoted_duration: Option<u32>,
@@ -42,6 +43,7 @@ impl ExportMembers {
                 (KeyRole::Tool, JsonType::String) => &mut found.tool,
                 (KeyRole::ToolCall, JsonType::Bool) => &mut found.call,
                 (KeyRole::ToolError, JsonType::String) => &mut found.error,
+                (KeyRole::ToolFault, JsonType::String) => &mut found.fault,
                 (KeyRole::ToolDuration, JsonType::Number) => &mut found.duration,
                 (KeyRole::ToolDuration, JsonType::String) if is_number(unquoted(text, *m)) => {
                     &mut found.quoted_duration
@@ -95,9 +97,11 @@ impl JsonReader {
                 found.tool.map_or(Cell::Missing, |at| Cell::Text(span_of(at))),
                 found.call.map_or(Cell::Missing, |at| Cell::Bool(value(at) == b"true")),
                 found.error.map_or(Cell::Missing, |at| Cell::Text(span_of(at))),
+                found.fault.map_or(Cell::Missing, |at| Cell::Text(span_of(at))),
                 duration.map_or(Cell::Missing, |at| duration_of_milliseconds(value(at))),
             ];
-            picked.tool = [found.tool, found.call, found.error, duration].map(|at| at.unwrap_or(u32::MAX));
+            picked.tool =
+                [found.tool, found.call, found.error, found.fault, duration].map(|at| at.unwrap_or(u32::MAX));
             doc.exported = true;
             doc.extra.tool = true;
         }

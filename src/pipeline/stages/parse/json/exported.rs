@@ -96,17 +96,22 @@ impl<S: Simd> LineCursor<'_, S> {
         Some((level, Span::in_buf(start, self.at - 1).escaped(true)))
     }
 
-    /// Reads the name, call, error and duration of a tool.
+    /// Reads the name, call, error, fault and duration of a tool.
     #[inline(always)]
-    fn tool(&mut self, cells: &mut [Cell; 4]) -> Option<()> {
+    fn tool(&mut self, cells: &mut [Cell; 5]) -> Option<()> {
         cells[0] = if self.skip(b",\"tool\":\"") { Cell::Text(self.string()?) } else { Cell::Missing };
         cells[1] = if self.skip(b",\"tool_call\":true") { Cell::Bool(true) } else { Cell::Missing };
-        cells[2] = if self.skip(b",\"tool_error\":\"") { Cell::Text(self.string()?) } else { Cell::Missing };
-        cells[3] = Cell::Missing;
+        cells[2..].fill(Cell::Missing);
+        if self.skip(b",\"tool_error\":\"") {
+            cells[2] = Cell::Text(self.string()?);
+            if self.skip(b",\"tool_fault\":\"") {
+                cells[3] = Cell::Text(self.string()?);
+            }
+        }
         if self.skip(b",\"tool_duration_ms\":") {
             let start = self.at;
             (self.value()? == JsonType::Number).then_some(())?;
-            cells[3] = duration_of_milliseconds(&self.buf[start..self.at]);
+            cells[4] = duration_of_milliseconds(&self.buf[start..self.at]);
         }
         Some(())
     }

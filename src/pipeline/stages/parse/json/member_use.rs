@@ -67,9 +67,8 @@ impl MemberUse {
             (KeyRole::Fields, JsonType::Object) => MemberUse::Fields,
             (KeyRole::Record, JsonType::Object) => MemberUse::Record,
             (KeyRole::Deployment | KeyRole::Template | KeyRole::Container | KeyRole::Stream, _)
-            | (KeyRole::Tool | KeyRole::ToolCall | KeyRole::ToolError | KeyRole::ToolDuration, _) => {
-                MemberUse::ExportKey
-            }
+            | (KeyRole::Tool | KeyRole::ToolCall | KeyRole::ToolDuration, _)
+            | (KeyRole::ToolError | KeyRole::ToolFault, _) => MemberUse::ExportKey,
             _ => MemberUse::Field,
         }
     }

@@ -1,10 +1,12 @@
 //! The parts of the messages about tool calls that only an alert has.
 
 use super::RuleFacts;
+use crate::watch::alerts::alert::LAST_FAILURE;
 use crate::watch::alerts::instances::{Instance, Violation};
 use crate::watch::health::phrases::tool_name;
 use crate::watch::health::phrases::{past_time, time_of_day};
-use crate::watch::health::{Finding, tool_rules, unserved};
+use crate::watch::health::{Finding, incidents, tool_rules, unserved};
+use mcpp::base::event::time::to_rfc3339;
 use mcpp::base::text::human::time_span;
 use mcpp::base::wording::count;
 use mcpp::mcp::calls::conversation::attempts::Step;
@@ -49,6 +51,17 @@ pub(super) fn unserved(facts: &RuleFacts<'_>) -> Vec<Violation> {
 pub(super) fn unserved_resolution(instance: &Instance, facts: &RuleFacts<'_>) -> Option<String> {
     let service = Service::from_labels(&instance.alert.labels);
     let attempts = &facts.health.state.history.services.get(&service)?.attempts;
+    if attempts.last_success() == 0
+        && facts
+            .health
+            .state
+            .activity
+            .deployments
+            .values()
+            .any(|own| own.service == service && !own.access.is_empty())
+    {
+        return Some(about(&service, "its access log shows no more failing requests."));
+    }
     let text = match attempts.last_served(Step::Work) > instance.alert.starts_at {
         true => "serves its clients again.",
         false if attempts.last_success() > instance.alert.starts_at => {
@@ -86,27 +99,38 @@ fn describe_failing(finding: &Finding, facts: &RuleFacts<'_>) -> Violation {
             outage.milder_share.map(|_| format!("It fails more often since {}.", time_of_day(outage.since)))
         }
     });
-    let found = found.annotate("update", update.unwrap_or_default());
+    let last_failure = tool.map(|tool| to_rfc3339(tool.last_failure)).unwrap_or_default();
+    let found = found.annotate("update", update.unwrap_or_default()).annotate(LAST_FAILURE, last_failure);
     found.annotate("before", before.into_iter().flatten().collect::<Vec<_>>().join(" "))
 }
 
 pub(super) fn failing_resolution(instance: &Instance, facts: &RuleFacts<'_>) -> Option<String> {
     let service = Service::from_labels(&instance.alert.labels);
     let name = instance.alert.label("tool").unwrap_or_default();
-    let tool = facts.health.state.history.services.get(&service)?.tools.get(name)?;
+    let history = facts.health.state.history.services.get(&service)?;
+    let tool = history.tools.get(name)?;
     let Some(outage) = tool.outage.as_ref().filter(|outage| outage.last_failure >= instance.alert.starts_at)
     else {
         let outcome =
             if tool.last_success > instance.alert.starts_at { "works again" } else { "has no more calls" };
         return Some(about(&service, &format!("{} {outcome}.", tool_name(name))));
     };
-    let outcome = match outage.is_over || tool.last_success >= tool.last_failure {
-        true => "works again".to_owned(),
-        false => format!("has not failed since {}", past_time(tool.last_failure, facts.health.now)),
+    let all = Vec::from_iter(incidents::outages_with(history, outage));
+    let (subject, [works, has]) = match all.len() {
+        1 => (tool_name(name).to_owned(), ["works", "has"]),
+        tools => (format!("{tools} tools"), ["work", "have"]),
     };
-    let time = time_span(outage.calm_since - instance.alert.starts_at);
-    let calls = count((outage.calm - outage.start).failures.unsigned_abs(), "call");
-    Some(about(&service, &format!("{} {outcome}. Failed for {time}, {calls}.", tool_name(name))))
+    let outcome = if outage.is_over || tool.last_success >= tool.last_failure {
+        format!("{works} again")
+    } else {
+        format!("{has} not failed since {}", past_time(tool.last_failure, facts.health.now))
+    };
+
+    let others = all.iter().filter(|other| !std::ptr::eq(**other, outage));
+    let start = others.map(|other| other.since).fold(instance.alert.starts_at, i64::min);
+    let time = time_span(all.iter().map(|one| one.calm_since).max()? - start);
+    let calls = count(all.iter().map(|one| (one.calm - one.start).failures.unsigned_abs()).sum(), "call");
+    Some(about(&service, &format!("{subject} {outcome}. Failed for {time}, {calls}.")))
 }
 
 pub(super) fn silent_resolution(instance: &Instance, facts: &RuleFacts<'_>) -> Option<String> {

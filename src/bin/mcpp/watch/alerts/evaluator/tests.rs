@@ -384,7 +384,11 @@ fn coverage_is_lost_only_with_traffic_beyond_probes() {
         host.container().deployment.health = Some(HealthCheck::Healthy);
         let traffic = |host: &mut Host| {
             let emitter = host.emitter();
-            host.counts.traffic.add(host.seen.now, emitter, Traffic { records: 5, requests });
+            host.counts.traffic.add(
+                host.seen.now,
+                emitter,
+                Traffic { records: 5, requests, ..Traffic::default() },
+            );
         };
         assert_eq!([host.run(29, traffic), host.run(2, traffic)], ["", rule]);
         assert_eq!(host.run(1, |host| host.calls(1, 0)), "");
@@ -767,7 +771,7 @@ fn removed_containers_leave_the_state_and_a_quiet_one_stays() {
     assert_eq!(host.evaluator.state.health.activity.deployments.len(), 501);
     host.wait(2);
     assert_eq!(host.evaluator.state.health.activity.deployments[&"web".into()].totals["search"].calls, 1);
-    assert!(serde_json::to_vec(host.evaluator.state()).unwrap().len() < 3_500);
+    assert!(serde_json::to_vec(host.evaluator.state()).unwrap().len() < 4_000);
 }
 
 impl Host {

@@ -2,6 +2,8 @@
 //!
 //! * Every alert that is not silenced is announced and then resolved, even if it ends before its announcement.
 //! * An alert is announced again if it has a later start, because it resolved and fired again, or a new `update`.
+//! * Alerts with [one cause](Alert::incident) are one piece of news: a later one joins in silence, and only the last one's end
+//!   is announced.
 //! * A group has one incident, named after one of its firing alerts. It is replaced when that name becomes untrue.
 //! * At most one notification is in flight. It stays the same until its result is known, so a resend is an exact repeat.
 //!
@@ -274,7 +276,43 @@ impl Dispatcher {
             tracked.is_silenced =
                 self.grouping.obeys_silences && silences.iter().any(|silence| silence.mutes(labels, now));
         }
+        self.fold_causes();
         self.prune();
+    }
+
+    /// Drops the news about an alert while the receiver knows of another with the same cause. An Alertmanager needs them all.
+    fn fold_causes(&mut self) {
+        let key = |tracked: &TrackedAlert| {
+            Some((tracked.alert.incident()?.to_owned(), self.grouping.key(&tracked.alert.labels, None)))
+        };
+        let mut known = BTreeMap::<_, TrackedAlert>::new();
+        for tracked in
+            self.alerts.values().filter(|one| one.kind() == NotificationKind::Reminder && !one.is_silenced)
+        {
+            if let Some(key) =
+                key(tracked).filter(|key| !known.get(key).is_some_and(|own| own.alert.is_critical()))
+            {
+                known.insert(key, tracked.clone());
+            }
+        }
+        if known.is_empty() || !self.grouping.obeys_silences || self.intent.is_some() {
+            return;
+        }
+
+        self.alerts.retain(|_, tracked| {
+            let other = key(tracked).and_then(|key| known.get(&key));
+            let Some(other) = other.filter(|other| other.alert.is_critical() || !tracked.alert.is_critical())
+            else {
+                return true;
+            };
+            if tracked.alert.ends_at.is_none() && tracked.incident.is_none() && !tracked.is_silenced {
+                tracked.remember(&tracked.alert.clone());
+                (tracked.incident, tracked.sent_at) = (other.incident.clone(), other.sent_at);
+                self.has_unsaved_changes = true;
+            }
+            self.has_unsaved_changes |= tracked.alert.ends_at.is_some();
+            tracked.alert.ends_at.is_none()
+        });
     }
 
     /// Forgets the ended alerts that need no message.

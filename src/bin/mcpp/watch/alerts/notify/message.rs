@@ -4,7 +4,7 @@
 //! * The length is bounded for any number of alerts.
 //! * Log text cannot add control characters, or lines that pass for suggested commands.
 
-use crate::watch::alerts::alert::{Alert, one_line};
+use crate::watch::alerts::alert::{Alert, fold_incidents, one_line};
 use mcpp::base::event::Nanos;
 use mcpp::base::text::human::time_span;
 
@@ -27,9 +27,16 @@ pub(super) const MAX_TEXT: usize = 3500;
 const MAX_TRAILER: usize = 50;
 
 impl Notification {
+    /// One alert of each cause.
+    fn shown(&self) -> Vec<&NotifiedAlert> {
+        let mut shown = Vec::from_iter(&self.alerts);
+        fold_incidents(&mut shown, |entry| &entry.alert);
+        shown
+    }
+
     /// The first line of the message.
     pub fn title(&self) -> String {
-        let leading: Vec<_> = self.alerts.iter().filter(|entry| entry.kind == self.kind).collect();
+        let leading: Vec<_> = self.shown().into_iter().filter(|entry| entry.kind == self.kind).collect();
         let Some(first) = leading.first() else { return String::new() };
         let mut title = headline(first, leading.len(), self.at);
         let common = common_pairs(leading.iter().map(|entry| &entry.alert.labels));
@@ -53,22 +60,22 @@ impl Notification {
 
     /// The message in at most `max_bytes`, which must hold a title. It omits whole lines, so no command is cut.
     pub(super) fn text_within(&self, max_bytes: usize) -> String {
+        let shown = self.shown();
         let room = max_bytes - MAX_TRAILER;
-        let news = self.alerts.iter().filter(|entry| entry.kind == self.kind).count();
+        let news = shown.iter().filter(|entry| entry.kind == self.kind).count();
         let detailed = if news <= MAX_DETAILED { news } else { 1 };
         let mut text = self.title();
-        for line in self.alerts.first().map(|entry| details(&entry.alert)).unwrap_or_default().lines().skip(1)
-        {
+        for line in shown.first().map(|entry| details(&entry.alert)).unwrap_or_default().lines().skip(1) {
             if text.len() + line.len() < room {
                 text += &format!("\n{line}");
             }
         }
-        for (index, entry) in self.alerts.iter().enumerate().skip(1) {
+        for (index, entry) in shown.iter().enumerate().skip(1) {
             let gap = if index <= detailed { "\n\n" } else { "\n" };
             let details = if index < detailed { details(&entry.alert) } else { String::new() };
             let block = format!("{gap}{}{details}", headline(entry, 1, self.at));
             if index == MAX_LISTED || text.len() + block.len() > room {
-                return format!("{text}\n… and {} more; see `mcpp alerts`", self.alerts.len() - index);
+                return format!("{text}\n… and {} more; see `mcpp alerts`", shown.len() - index);
             }
             text += &block;
         }
@@ -103,7 +110,7 @@ pub fn details(alert: &Alert) -> String {
             .map_or(String::new(), |text| format!("\n{caption} {}", one_line(text, MAX_LINE)))
     };
     let mut text = line("Update:", "update") + &description(alert) + &line("Before:", "before");
-    let silence = SilenceTarget::for_alert(&alert.labels).to_command();
+    let silence = SilenceTarget::for_alert(&alert.subject_labels()).to_command();
     let commands = [
         ("Open:", alert.link()),
         ("See:", alert.annotation("see")),

@@ -1,5 +1,5 @@
 use crate::watch::health::{Facts, Finding, HealthSettings, HealthState, Severity, tool_rules};
-use mcpp::base::event::{Cell, DAY, ErrorClass, HOUR, MINUTE, Nanos, SECOND};
+use mcpp::base::event::{DAY, ErrorClass, Fault, HOUR, MINUTE, Nanos, SECOND};
 use mcpp::mcp::calls::causes::cause_key;
 use mcpp::mcp::calls::counts::{Emitter, Occurrences, Service, ToolCounts, add_cause};
 use mcpp::mcp::calls::log_counts::LogCounts;
@@ -18,7 +18,12 @@ fn calls(
     (0..length / interval).map(move |number| {
         let (time, text) = (START + number * interval + 1, error(number * interval));
         let error = text.map(|_| ErrorClass::Tool);
-        let event = ToolEvent { index: 0, name: Cell::Missing, is_call: true, error, duration: None };
+        let event = ToolEvent {
+            is_call: true,
+            error,
+            fault: error.map(|_| Fault::Server),
+            ..ToolEvent::uncounted(0)
+        };
         let mut counts = ToolCounts::of_event(&event, time);
         if let Some(text) = text {
             add_cause(
@@ -180,6 +185,22 @@ fn an_outage_dates_from_its_start_however_the_log_is_read() {
         let found = finding(&state, now).unwrap();
         assert_eq!(found.since, Some(START + HOUR + 6 * SECOND + 1));
         assert!(found.why.starts_with("push fails, 1797 of 1797 since "), "{}", found.why);
+    }
+}
+
+#[test]
+fn an_outage_begins_with_its_own_cause_whatever_has_failed_before() {
+    for (one_in, minute) in [(30, 12), (7, 12), (7, 40), (4, 8), (4, 40), (3, 12)] {
+        let error = |time| match time >= minute * MINUTE {
+            true => Some("column region is missing"),
+            false => (time / (10 * SECOND) % one_in == 0).then_some("syntax error"),
+        };
+        let (now, mut state) = (START + (minute + 8) * MINUTE, HealthState::default());
+        add(&mut state, to_counts(calls(10 * SECOND, now - START, error)), now);
+
+        let outage = state.history.services.values().find_map(|own| own.tools["push"].outage.as_ref());
+        let late = outage.unwrap().start_of_cause().0 - START - minute * MINUTE;
+        assert!(late.abs() <= STEP, "one in {one_in}, from minute {minute}: {} s", late / SECOND);
     }
 }
 
