@@ -192,7 +192,7 @@ fn a_loki_without_structured_metadata_gets_the_fields_in_the_line() {
         assert!(loki.stored().iter().all(|(_, entry)| entry.metadata.is_empty()));
         assert_eq!(
             entry(&loki, "tool_error").line,
-            "tool_error: read_file no such file tool=read_file tool_error=tool"
+            "tool_error: read_file no such file tool=read_file tool_error=tool tool_fault=caller"
         );
         assert_eq!(entry(&loki, "four").line, "four trace_id=4bf9 level_x=1");
         assert_eq!(done.stderr.matches("rejects structured metadata").count(), 1, "{}", done.stderr);

@@ -157,8 +157,9 @@ fn one_cause_is_one_notification_and_one_recovery_from_its_own_start() {
             // The first tools are called far more often than the last.
             let tool = format!("tool{}", choices.below(tools).min(choices.below(tools)));
             let background = (choices.below(30) == 0).then_some("the index is being rebuilt");
-            let outage = (start..start + 900).contains(&second).then_some("Unauthorized (401)");
-            call_line(second, &tool, outage.or(background))
+            let own_words = format!("Failed to run {tool}: Unauthorized (401)");
+            let words = if seed % 2 == 0 { &own_words } else { "Unauthorized (401)" };
+            call_line(second, &tool, (start..start + 900).contains(&second).then_some(words).or(background))
         }));
 
         let entries = backtest(test_dir().path(), "defaults: true", log);
@@ -218,4 +219,44 @@ fn an_access_log_shows_failed_requests_but_not_the_normal_refusals() {
             mcpp(["analyze", "-", "--format=json", "--timezone=UTC"]).stdin(&*log).output().json_document();
         assert_eq!(report["requests"][0]["errors"].as_u64(), failed, "{statuses:?}");
     }
+}
+
+/// The notifications about three hours in which the tools are called in turn, one every five seconds.
+fn notifications(
+    tools: usize,
+    outcome: impl Fn(usize, usize) -> Option<Option<&'static str>>,
+) -> Vec<String> {
+    let line = |second| {
+        Some(call_line(second, &format!("tool{}", second / 5 % tools), outcome(second, second / 5 % tools)?))
+    };
+    let entries = backtest(
+        test_dir().path(),
+        "defaults: true",
+        String::from_iter((0..10_800).step_by(5).filter_map(line)),
+    );
+    let sent = entries.iter().filter(|entry| entry["event"] == "would_send");
+    sent.map(|entry| entry["text"].as_str().unwrap().to_owned()).collect()
+}
+
+#[test]
+fn a_lasting_incident_hides_no_later_one_with_the_same_words() {
+    for (words, later_tools) in [("", 1), ("", 5), ("Internal Server Error", 1), ("Internal Server Error", 5)]
+    {
+        let fails = |second, tool| tool == 0 && second >= 600 || tool <= later_tools && second >= 7200;
+        let sent = notifications(6, |second, tool| Some(fails(second, tool).then_some(words)));
+        assert!(
+            matches!(&sent[..], [_, later] if later.starts_with('🔴') && later.contains("since 12:00")),
+            "{sent:#?}"
+        );
+    }
+}
+
+#[test]
+fn one_tools_repair_is_no_recovery_of_another_that_keeps_failing() {
+    let sent = notifications(3, |second, tool| {
+        let fails = tool == 0 && (600..1200).contains(&second) || tool == 1 && second >= 600;
+        let is_called = tool != 1 || second < 1200 || second % 240 < 15;
+        is_called.then_some(fails.then_some("Internal Server Error"))
+    });
+    assert!(matches!(&sent[..], [alarm] if alarm.contains("2 tools fail")), "{sent:#?}");
 }

@@ -166,7 +166,7 @@ fn closed_stream_is_resumed_and_a_leaving_client_cancels() {
     proxy.send("POST /mcp", STATELESS, &call(1, "late")).stream().hang_up();
     assert_eq!(
         counted_calls(&proxy.finish()),
-        ["resumed tool", "deleted lost", "early cancelled", "late cancelled"]
+        ["resumed tool", "deleted cancelled", "early cancelled", "late cancelled"]
     );
 }
 
@@ -183,7 +183,7 @@ fn old_transport_answers_on_the_stream_that_named_the_endpoint() {
     second.chunk(&event(&result(1, "3", false))).close();
     post.reply("202 Accepted", "", "");
     first.hang_up();
-    assert_eq!(counted_calls(&proxy.finish()), ["quick", "unanswered lost"]);
+    assert_eq!(counted_calls(&proxy.finish()), ["quick", "unanswered cancelled"]);
 }
 
 #[test]
@@ -224,7 +224,7 @@ fn an_event_without_its_end_is_no_answer_while_its_stream_lasts() {
     proxy.send("POST /mcp", "", &call(1, "closed")).stream().chunk(&unfinished).close();
     proxy.send("POST /mcp", "", &call(1, "open")).stream().chunk(&unfinished).hang_up();
 
-    assert_eq!(counted_calls(&proxy.finish()), ["closed", "open lost"]);
+    assert_eq!(counted_calls(&proxy.finish()), ["closed", "open cancelled"]);
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! Reads the requests in a server's own access log, which is the only evidence of its clients if it has no relay.
 //!
 //! * A status of 429 or from 500 on is a failure. A 2xx shows no outcome, because a tool's error has it too.
-//! * A 404 is a failure unless a new handshake follows it, or it is part of a search for the endpoint, as by mcpp's probes.
+//! * A 404 is a failure unless a new handshake follows it, or it is part of a search for the endpoint, as by mcpp's probes. One
+//!   that directly follows a handshake always is: the server does not know the session that it has just opened.
 //! * Other refusals are normal: 401 before a sign-in, 405 for a stream, and 400 for a probe without a session.
 
 use std::sync::LazyLock;
@@ -90,6 +91,11 @@ pub struct AccessCounts {
     /// Those with 404, without and with a slash at the path's end.
     not_found: u64,
     not_found_slashed: u64,
+    /// Those with 404 that directly follow a handshake.
+    after_handshake: u64,
+    /// Whether the first request has 404, and whether the last ends a handshake.
+    starts_not_found: bool,
+    ends_with_handshake: bool,
     /// Those with 429 or from 500 on.
     failed: u64,
     /// The time of the first of these two kinds, and the time and status of the latest.
@@ -106,11 +112,13 @@ impl AccessCounts {
         match (request.endpoint, request.status) {
             (None, _) | (_, ..200 | 300..400 | 600..) => none,
             (Some(Endpoint::Plain | Endpoint::Slashed), 202) => {
-                AccessCounts { answered: 1, handshakes: 1, ..none }
+                AccessCounts { answered: 1, handshakes: 1, ends_with_handshake: true, ..none }
             }
             (_, 200..300) => AccessCounts { answered: 1, ..none },
-            (Some(Endpoint::Slashed), 404) => AccessCounts { not_found_slashed: 1, ..failure },
-            (_, 404) => AccessCounts { not_found: 1, ..failure },
+            (Some(Endpoint::Slashed), 404) => {
+                AccessCounts { not_found_slashed: 1, starts_not_found: true, ..failure }
+            }
+            (_, 404) => AccessCounts { not_found: 1, starts_not_found: true, ..failure },
             // Python's simplest server answers every POST with 501.
             (_, 429 | 500 | 502..) => AccessCounts { failed: 1, ..failure },
             _ => AccessCounts { refused: 1, ..none },
@@ -125,6 +133,13 @@ impl AccessCounts {
 
 impl Merge for AccessCounts {
     fn merge(&mut self, other: AccessCounts) {
+        if other.is_empty() {
+            return;
+        }
+        self.after_handshake +=
+            other.after_handshake + u64::from(self.ends_with_handshake && other.starts_not_found);
+        self.starts_not_found |= self.is_empty() && other.starts_not_found;
+        self.ends_with_handshake = other.ends_with_handshake;
         self.answered += other.answered;
         self.handshakes += other.handshakes;
         self.refused += other.refused;
@@ -161,15 +176,22 @@ impl AccessFailures {
         let mut all = AccessFailures::default();
         let mut windows = windows.peekable();
         let mut used_handshakes = 0;
+        let mut last_handshake = None;
         while let Some((time, window)) = windows.next() {
             // A search tries both spellings of the path.
             let not_found = window.not_found.abs_diff(window.not_found_slashed);
-            let not_found = not_found.saturating_sub(window.handshakes - used_handshakes);
+            let follows_handshake =
+                last_handshake.is_some_and(|last: Nanos| time.saturating_sub(last) <= MINUTE);
+            let certain = not_found
+                .min(window.after_handshake + u64::from(follows_handshake && window.starts_not_found));
+            last_handshake = window.ends_with_handshake.then_some(time);
+
+            let not_found = (not_found - certain).saturating_sub(window.handshakes - used_handshakes);
             let next = windows.peek().filter(|(next, _)| next.saturating_sub(time) <= MINUTE);
             used_handshakes = not_found.min(next.map_or(0, |(_, next)| next.handshakes));
 
-            if window.failed + not_found > used_handshakes {
-                all.not_found += not_found - used_handshakes;
+            if window.failed + certain + not_found > used_handshakes {
+                all.not_found += certain + not_found - used_handshakes;
                 all.failed += window.failed;
                 all.first = all.first.or(window.first_failure);
                 all.latest = window.latest_failure;
@@ -221,6 +243,9 @@ mod tests {
             (&[("/mcp", 404), ("/mcp", 202)], 0, 0),
             (&[("/mcp", 404), ("/mcp", 202)], 15 * SECOND, 0),
             (&[("/mcp", 404), ("/mcp", 202)], 5 * MINUTE, 1),
+            (&[("/mcp", 202), ("/mcp", 404), ("/mcp", 202), ("/mcp", 404), ("/mcp", 202)], 0, 2),
+            (&[("/mcp", 202), ("/mcp", 404), ("/mcp", 202), ("/mcp", 404), ("/mcp", 202)], 15 * SECOND, 2),
+            (&[("/mcp", 202), ("/mcp", 200), ("/mcp", 404), ("/mcp", 202)], 15 * SECOND, 0),
             (&[("/mcp", 404), ("/mcp/", 404), ("/sse", 405)], 0, 0),
             (&[("/mcp", 401), ("/mcp", 400), ("/mcp", 405), ("/mcp", 307)], 0, 0),
             (&[("/login", 500), ("/mcp.php", 404)], 0, 0),

@@ -23,11 +23,27 @@ pub fn is_unanswered(text: &str) -> bool {
     matches!(class, Some(ErrorClass::Timeout | ErrorClass::Lost | ErrorClass::Cancelled))
 }
 
+/// Removes what one tool has put before a cause that others may share: `Failed to update page: the token has expired`.
+pub fn without_lead_in(text: &str) -> &str {
+    let Some((head, rest)) = text.split_once(": ") else { return text };
+    let is_lead_in = ["Failed to ", "Could not ", "Unable to "].iter().any(|start| head.starts_with(start))
+        || head
+            .strip_prefix("Error ")
+            .and_then(|doing| doing.split(' ').next())
+            .is_some_and(|verb| verb.ends_with("ing"));
+    if is_lead_in && rest.split(' ').filter(|word| word.contains(char::is_alphabetic)).count() > 1 {
+        rest
+    } else {
+        text
+    }
+}
+
 /// The words of a text's pattern. The exception's type is omitted, because the layers of a server log one failure with and
 /// without it.
 pub fn cause_key(text: &str) -> String {
     let is_type =
         |word: &str| !word.contains(' ') && (word.ends_with("Error") || word.ends_with("Exception"));
+    let text = without_lead_in(text);
     let text = text.split_once(": ").filter(|(word, _)| is_type(word)).map_or(text, |(_, rest)| rest);
     let mut key = cached_mask(text);
     key.retain(char::is_alphanumeric);

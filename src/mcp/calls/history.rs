@@ -236,6 +236,9 @@ pub struct Outage {
     /// The key of the cause of most of its recent failures. It is empty if they have no text, and `None` if they differ.
     #[serde(default)]
     pub main_cause: Option<String>,
+    /// The cause and the start of its incident, which other tools may share.
+    #[serde(default)]
+    pub incident: Option<(String, Nanos)>,
     /// The users whose calls have failed.
     #[serde(default)]
     pub users: Users,

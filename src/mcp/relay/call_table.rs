@@ -188,6 +188,8 @@ pub struct Call {
     subject: Option<Link>,
     /// When its client has closed the connection, unless it has returned.
     left_at: Option<Instant>,
+    /// When its task has completed, while the client has not fetched the result.
+    completed_at: Option<Instant>,
     /// The server's refusal, while the call waits for its repetition.
     refusal: Option<Refusal>,
     /// The refused call that this one repeats.
@@ -757,6 +759,7 @@ impl<R: Reporter> CallTable<R> {
             carrier: (channel.scope != Scope::Process).then_some(Link::Exchange(channel.exchange)),
             subject: (!message.task.id.is_empty()).then(|| task_link(channel, message)),
             left_at: None,
+            completed_at: None,
             refusal: None,
             earlier: None,
             progress: CallProgress::new(message),
@@ -889,7 +892,10 @@ impl<R: Reporter> CallTable<R> {
     /// Ends a call whose answer will not be seen. An unattended task may well have succeeded.
     fn abandon(&mut self, serial: u64, now: Instant) {
         match self.calls.get(&serial) {
-            Some(call) if call.is_unattended() => self.end(serial, CallEnd::default(), None),
+            Some(call) if call.is_unattended() => {
+                let delay = call.completed_at.map(|time| now.saturating_duration_since(time));
+                self.end(serial, CallEnd { delay, ..CallEnd::default() }, call.completed_at)
+            }
             Some(Call { refusal: Some(_), .. }) => self.end_refused(serial, now),
             Some(Call { left_at: Some(_), .. }) => self.end_left(serial, CallEnd::default(), now),
             // The time that a call spent without a connection is not the tool's.

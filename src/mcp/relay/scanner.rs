@@ -110,27 +110,17 @@ pub struct Answer {
 impl Answer {
     /// Whether the result's text begins as a caught exception does.
     pub fn has_error_mark(&self) -> bool {
-        const MARKS: [&str; 7] = ["error", "exception", "failed", "fatal", "traceback", "[error", "❌"];
-        // A short phrase that names an error and then its details, or starts a sentence about it.
-        static ANNOUNCEMENT: LazyLock<Regex> = LazyLock::new(|| {
-            Regex::new(r"(?i-u)\A(?:(?:an|unexpected) error\b|(?:[\w.]+ ){0,5}[\w.]*(?:error|exception|failed)(?: [\w()]+){0,3}: )")
-                .expect("the pattern is valid")
+        static MARK: LazyLock<Regex> = LazyLock::new(|| {
+            let marks = [
+                r"❌|\[error\b|traceback \(|failed to |(?:an|unexpected) error\b|missing required (?:parameter|argument)",
+                r"(?:error|exception|failed|fatal)(?:\z|[!.\]]| \(| - | \d{3}\b| occurred| while | executing| calling| fetching)",
+                // A small number after the colon is a count: `Failed: 0`.
+                r"(?:(?:[\w.]+ ){0,5}[\w.]*(?:error|exception|failed)(?: [\w()]+){0,3}|(?:error|exception) [^:\n]{1,80}|fatal):\s*(?:\d{3}|[^\d\s]|\z)",
+                r#"\{\s*"(?:error":\s*(?:"[^"]|\{\s*")|status":\s*"error")"#,
+            ];
+            Regex::new(&format!(r"(?i-u)\A\s*(?:{})", marks.join("|"))).expect("the pattern is valid")
         });
-        let text = self.text.trim_ascii_start();
-        let starts_with = |mark: &&str| {
-            text.split_at_checked(mark.len()).is_some_and(|(start, rest)| {
-                start.eq_ignore_ascii_case(mark.as_bytes())
-                    && !rest.first().is_some_and(u8::is_ascii_alphanumeric)
-            })
-        };
-        let error = text
-            .strip_prefix(b"{")
-            .and_then(|members| members.trim_ascii_start().strip_prefix(b"\"error\":"));
-        MARKS.iter().any(starts_with)
-            || ANNOUNCEMENT.is_match(&text[..text.len().min(120)])
-            || error.is_some_and(
-                |value| matches!(value.trim_ascii_start(), [b'"' | b'{', next, ..] if !b"\"}".contains(next)),
-            )
+        MARK.is_match(&self.text)
     }
 
     /// Whether the result reports a failure in its own words, which is none for a client unless it has `isError`.

@@ -16,7 +16,7 @@ use mcpp::base::event::{DAY, HOUR, Level, Nanos};
 use mcpp::base::lexer::pattern;
 use mcpp::base::sorting::{IntoMap as _, SharedSort as _};
 use mcpp::base::text::human::clean;
-use mcpp::mcp::calls::causes::is_unanswered;
+use mcpp::mcp::calls::causes::{is_unanswered, without_lead_in};
 use mcpp::mcp::calls::counts::Merge as _;
 use mcpp::mcp::calls::tool_lists::estimated_tokens;
 
@@ -236,7 +236,7 @@ fn shared_causes<'a>(
     for server in periods.flat_map(|totals| &totals.servers) {
         let mut keys = BTreeMap::<&str, Vec<&ErrorKey>>::new();
         for (key, _) in server.errors.iter().filter(|(key, kind)| has_cause(key, kind)) {
-            keys.entry(&patterns[&(&*server.name, &*key.mask)]).or_default().push(key);
+            keys.entry(without_lead_in(&patterns[&(&*server.name, &*key.mask)])).or_default().push(key);
         }
         for (pattern, keys) in keys {
             // `KeyError: <*>` in two places is two mistakes.
@@ -256,8 +256,8 @@ fn error_groups<'a>(totals: &'a Totals, patterns: &Patterns<'_>, shared: &Shared
     for server in &totals.servers {
         for (key, kind) in &server.errors {
             let mask = patterns[&(&*server.name, &*key.mask)].clone();
-            let own = if shared.contains(&(&*server.name, &*mask)) {
-                ErrorKey { mask, tool: Vec::new(), frame: None }
+            let own = if shared.contains(&(&*server.name, without_lead_in(&mask))) {
+                ErrorKey { mask: without_lead_in(&mask).to_owned(), tool: Vec::new(), frame: None }
             } else {
                 ErrorKey { mask, ..key.clone() }
             };

@@ -8,6 +8,9 @@ use crate::base::event::ErrorClass;
 use crate::base::event::error_class::INVALID_PARAMS;
 use crate::mcp::relay::scanner::{Answer, Message};
 
+/// How long a completed task waits for its client to fetch the result.
+const RESULT_TIMEOUT: Duration = Duration::from_secs(10);
+
 impl<R: Reporter> CallTable<R> {
     /// Applies the state in a handle, the answer to a poll, or a notification.
     pub(super) fn on_task_state(&mut self, channel: &Channel, message: &Message, now: Instant) {
@@ -15,7 +18,16 @@ impl<R: Reporter> CallTable<R> {
         let task = &message.task;
         let mut end = task.answer.as_ref().map(outcome).unwrap_or_default();
         match &task.status[..] {
-            b"completed" => {}
+            b"completed" if task.answer.is_some() => {}
+            // The result may still have `isError`.
+            b"completed" => {
+                return self.relink(serial, |call| {
+                    let completed_at = *call.completed_at.get_or_insert(now);
+                    if call.is_unattended() {
+                        call.deadline = completed_at + RESULT_TIMEOUT;
+                    }
+                });
+            }
             b"failed" if end.error.is_some() => {}
             b"failed" => {
                 (end.error, end.text) =

@@ -166,12 +166,12 @@ fn task_ends_with_its_first_final_state() {
         .answer(8, json!({ "isError": true }))
         .expect(&["result tool 20"]);
     t.answer(9, json!({ "taskId": "polled", "status": "completed" }));
-    t.answer(10, json!({ "taskId": "polled", "status": "completed" })).expect(&["polled ok 20"]);
+    t.answer(10, json!({ "taskId": "polled", "status": "completed" })).expect(&[]);
     t.server(json!({ "method": "notifications/tasks/status", "params": { "taskId": "notified", "status": "cancelled" } }));
     t.answer(11, json!({ "taskId": "e", "status": "completed", "result": { "isError": true } }));
     t.expect(&["notified cancelled 20", "extension tool 20"])
         .wait(40)
-        .expect(&["forgotten ok"])
+        .expect(&["polled ok 20", "forgotten ok"])
         .expect_empty();
 }
 
@@ -189,7 +189,8 @@ fn task_fails_if_it_is_cancelled_or_forgotten() {
     t.client(ask(6, "tasks/cancel", "late")).answer(6, json!({ "taskId": "late", "status": "completed" }));
     t.client(ask(7, "tasks/get", "forgotten")).server(error(7, -32602, "Task not found"));
     t.client(ask(8, "tasks/get", "unreachable")).server(error(8, -32603, "the store is busy"));
-    t.expect(&["late ok 0", "forgotten lost 0"]);
+    t.expect(&["forgotten lost 0"]);
+    t.client(ask(9, "tasks/result", "late")).answer(9, json!({ "isError": true })).expect(&["late tool 0"]);
 }
 
 #[test]

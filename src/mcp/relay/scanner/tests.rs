@@ -166,3 +166,36 @@ proptest! {
         prop_assert_eq!(found, scan(&text, usize::MAX));
     }
 }
+
+#[test]
+fn only_the_announcement_of_an_error_is_a_mark() {
+    let has_mark =
+        |text: &&str| Answer { text: text.as_bytes().to_vec(), ..Answer::default() }.has_error_mark();
+    let errors = [
+        "Error: 401 Unauthorized",
+        " ERROR",
+        "Error opening /data/a.txt: is a directory",
+        "Failed to connect",
+        "❌ no node",
+        "Kimai API Error: 404",
+        "ValueError: no rows",
+        "Error 502 from the gateway",
+        "Traceback (most recent call last):",
+        "missing required parameter: owner",
+        "{\n  \"error\": \"no quota\"}",
+        r#"{"status": "error", "reason": "x"}"#,
+    ];
+    let results = [
+        "Failed: 0, Passed: 12",
+        "Errors: 0",
+        "Error handling in Rust\nhttps://example.com",
+        "Error when saving a draft",
+        "No errors found: 3 files",
+        "Fatal Attraction (1987)",
+        r#"{"error":null}"#,
+        r#"{"error":""}"#,
+        r#"{"id":7,"status":"error"}"#,
+    ];
+    assert_eq!(errors.into_iter().find(|text| !has_mark(text)), None);
+    assert_eq!(results.into_iter().find(has_mark), None);
+}

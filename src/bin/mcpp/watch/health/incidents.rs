@@ -6,22 +6,24 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::finding::Incident;
-use super::outages::main_cause;
+use super::outages::{has_worked, main_cause};
 use super::phrases::{past_time, tool_name};
+use super::thresholds::CORRECTION_TIME;
 use super::{Facts, Finding, own_lines};
-use mcpp::base::event::{Nanos, nanos};
+use mcpp::base::event::Nanos;
 use mcpp::base::wording::{count, truncate};
 use mcpp::mcp::calls::call_details::{MAX_USERS, Users};
+use mcpp::mcp::calls::causes::without_lead_in;
 use mcpp::mcp::calls::counts::{Service, ToolCounts};
-use mcpp::mcp::calls::history::{Outage, ServiceHistory};
+use mcpp::mcp::calls::history::{Outage, ServiceHistory, ToolHistory};
 
 /// The characters of the cause in an incident's one line.
 const MAX_WORDS: usize = 100;
 /// The tools that an incident names.
 const NAMED_TOOLS: usize = 10;
 
-fn incident_of(service: &Service, cause: &str) -> Incident {
-    let identity = format!("{}\0{}\0{cause}", service.id, service.team);
+fn incident_of(service: &Service, (cause, start): &(String, Nanos)) -> Incident {
+    let identity = format!("{}\0{}\0{cause}\0{start}", service.id, service.team);
     Incident { id: format!("{:016x}", xxhash_rust::xxh3::xxh3_64(identity.as_bytes())), tools: String::new() }
 }
 
@@ -38,23 +40,19 @@ pub(super) fn assign(facts: &Facts<'_>, findings: &mut [Finding]) {
             continue;
         };
         if let Some(outage) = outage_of(history, finding)
-            && let Some(cause) = &outage.main_cause
+            && let Some(key) = &outage.incident
         {
-            members.entry((service, cause)).or_default().push((at, outage));
+            members.entry((service, key)).or_default().push((at, outage));
         }
     }
 
-    for ((service, cause), mut members) in members {
+    for ((service, key), members) in members {
         let since = members.iter().map(|(_, outage)| outage.start_of_cause().0).min().unwrap_or_default();
-        // Without words, only their common start suggests that failures have one cause.
-        let within = nanos(facts.settings.tool_limits(service, None).within.0);
-        members.retain(|(_, outage)| !cause.is_empty() || outage.start_of_cause().0 - since < within);
-
         let reported = BTreeSet::from_iter(members.iter().filter_map(|(at, _)| findings[*at].tool()));
-        let shared = describe(facts, service, cause, since, &reported);
+        let shared = describe(facts, service, key, since, &reported);
         for (at, _) in members {
             let finding = &mut findings[at];
-            finding.incident = Some(incident_of(service, cause));
+            finding.incident = Some(incident_of(service, key));
             if let Some(shared) = &shared {
                 shared.apply(finding);
             }
@@ -62,13 +60,16 @@ pub(super) fn assign(facts: &Facts<'_>, findings: &mut [Finding]) {
     }
 }
 
-/// Gives a finding about all calls of a server the incident of their cause.
+/// Gives a finding about all calls of a server the incident of their cause, unless that began while calls were still served.
 pub(super) fn join(history: &ServiceHistory, finding: &mut Finding, reported: &[Finding]) {
     let since = finding.since.unwrap_or_default();
     let Some(cause) = main_cause(history.tools.values().flat_map(|tool| tool.after(since - 1))) else {
         return;
     };
-    let incident = incident_of(&finding.service, &cause);
+    let known = history.tools.values().filter_map(|tool| tool.outage.as_ref()?.incident.as_ref());
+    let known =
+        known.filter(|(other, start)| *other == cause && *start >= since - CORRECTION_TIME).min().cloned();
+    let incident = incident_of(&finding.service, &known.unwrap_or((cause, since)));
 
     let is_shared = |own: &Incident| own.id == incident.id && !own.tools.is_empty();
     match reported.iter().find(|other| other.incident.as_ref().is_some_and(is_shared)) {
@@ -103,10 +104,11 @@ impl Description {
 fn describe(
     facts: &Facts<'_>,
     service: &Service,
-    cause: &str,
+    key: &(String, Nanos),
     since: Nanos,
     reported: &BTreeSet<&str>,
 ) -> Option<Description> {
+    let (cause, limits) = (key.0.as_str(), facts.settings.tool_limits(service, None));
     let (mut tools, mut calls, mut users, mut said) = (Vec::new(), 0, Users::default(), None);
     for (name, tool) in &facts.state.history.services.get(service)?.tools {
         if let Some(outage) = tool.outage.as_ref().filter(|_| reported.contains(name.as_str())) {
@@ -114,6 +116,8 @@ fn describe(
             users.add(&outage.users);
         } else if tool.last_failure > tool.last_success
             && tool.after(since - 1).any(|own| own.has_cause(cause))
+            && !has_worked(tool, since..facts.now, limits)
+            && tool.streak.is_none_or(|(start, _)| start >= since - CORRECTION_TIME)
         {
             for counts in tool.after(since - 1).filter(|counts| counts.has_cause(cause)) {
                 calls += counts.failures_of(cause);
@@ -137,7 +141,7 @@ fn describe(
 
     let mut why = format!("{} tools fail since {}", tools.len(), past_time(since, facts.now));
     if !words.is_empty() {
-        why += &format!(": {}", truncate(words, MAX_WORDS));
+        why += &format!(": {}", truncate(without_lead_in(words), MAX_WORDS));
     }
     why += &format!(", {}", count(calls, "call"));
     match users.len() {
@@ -155,17 +159,17 @@ fn describe(
         why,
         cause: Vec::from_iter(lines.into_iter().filter(|line| !line.is_empty())).join("\n"),
         evidence: account.evidence,
-        incident: Some(Incident { tools, ..incident_of(service, cause) }),
+        incident: Some(Incident { tools, ..incident_of(service, key) }),
     })
 }
 
-/// The outages of the incident that one belongs to, ended or not.
-pub fn outages_with<'a>(history: &'a ServiceHistory, own: &'a Outage) -> impl Iterator<Item = &'a Outage> {
-    history.tools.values().filter_map(|tool| tool.outage.as_ref()).filter(move |other| {
-        let overlaps = other.since <= own.last_failure && own.since <= other.last_failure;
-        std::ptr::eq(*other, own)
-            || own.main_cause.is_some() && other.main_cause == own.main_cause && overlaps
+/// The tools of the incident that an outage belongs to, each with its outage, ended or not.
+pub fn tools_with<'a>(history: &'a ServiceHistory, own: &Outage) -> Vec<(&'a ToolHistory, &'a Outage)> {
+    let all = history.tools.values().filter_map(|tool| Some((tool, tool.outage.as_ref()?)));
+    all.filter(|(_, other)| {
+        std::ptr::eq(*other, own) || own.incident.is_some() && other.incident == own.incident
     })
+    .collect()
 }
 
 /// Keeps the first finding of each incident.

@@ -14,7 +14,7 @@ mod urgency;
 use std::collections::btree_map::Range;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::thresholds::ToolFailing;
+use super::thresholds::{CORRECTION_TIME, ToolFailing};
 use mcpp::base::event::{Nanos, nanos};
 use mcpp::mcp::calls::call_details::Users;
 use mcpp::mcp::calls::causes::is_class;
@@ -92,22 +92,37 @@ pub(super) fn main_cause<'a>(windows: impl Iterator<Item = &'a ToolCounts>) -> O
     leading.max_by_key(|((has_words, _), count)| (*has_words, *count)).map(|((_, key), _)| key.clone())
 }
 
-/// Ends the outages whose cause another tool has shown to be repaired since their last failure. A rarely called tool would
-/// otherwise delay the end of its incident.
-pub(super) fn end_repaired(history: &mut ServiceHistory) {
-    let outages = history.tools.values().filter_map(|tool| tool.outage.as_ref());
-    let mut repairs = BTreeMap::<String, Nanos>::new();
-    for outage in outages.filter(|outage| outage.is_over) {
-        if let Some(cause) = outage.main_cause.as_ref().filter(|cause| !cause.is_empty()) {
-            let time = repairs.entry(cause.clone()).or_default();
-            *time = outage.last_failure.max(*time);
+/// Gives an incident to each outage whose cause is new. It joins a lasting one of that cause, unless its tool has worked meanwhile.
+pub(super) fn join_incidents(history: &mut ServiceHistory, limits: ToolFailing) {
+    let mut new = BTreeSet::new();
+    for (name, tool) in &history.tools {
+        if let Some(outage) = &tool.outage
+            && let Some(cause) = &outage.main_cause
+            && outage.incident.as_ref().is_none_or(|(known, _)| known != cause)
+        {
+            new.insert((outage.start_of_cause().0, name.clone(), cause.clone()));
         }
     }
 
-    for outage in history.tools.values_mut().filter_map(|tool| tool.outage.as_mut()) {
-        let repair = outage.main_cause.as_ref().and_then(|cause| repairs.get(cause));
-        outage.is_over |= repair.is_some_and(|time| outage.last_failure <= *time);
+    for (start, name, cause) in new {
+        let others = history.tools.values().filter_map(|tool| tool.outage.as_ref());
+        let incidents =
+            others.filter(|other| lasts(other, limits, start)).filter_map(|other| other.incident.as_ref());
+        let latest = incidents.filter(|(known, _)| *known == cause).map(|(_, since)| *since).max();
+
+        let Some(tool) = history.tools.get_mut(&name) else { continue };
+        let shared = latest.filter(|since| !has_worked(tool, *since..start, limits));
+        if let Some(outage) = &mut tool.outage {
+            outage.incident = Some((cause, shared.unwrap_or(start)));
+        }
     }
+}
+
+/// Whether a tool's successes show that an incident, which began with the period, did not concern it.
+pub(super) fn has_worked(tool: &ToolHistory, period: std::ops::Range<Nanos>, limits: ToolFailing) -> bool {
+    let windows =
+        tool.windows.range(period.start + CORRECTION_TIME..).take_while(|(end, _)| **end < period.end);
+    windows.map(|(_, counts)| counts.ended().saturating_sub(counts.errors())).sum::<u64>() >= limits.failures
 }
 
 /// One window of a tool.

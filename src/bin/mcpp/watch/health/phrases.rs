@@ -7,7 +7,7 @@ use mcpp::base::text::human::NO_TEXT;
 use mcpp::mcp::calls::causes::{is_class, is_unanswered, top_causes};
 use mcpp::mcp::calls::periods::COARSE_STEP;
 
-const LOST: &str = "lost: the server is unreachable, or has ended during the call";
+const LOST: &str = "lost: the server is unreachable, has ended during the call, or has forgotten its task";
 
 /// Formats the local time of day: `03:05`.
 pub fn time_of_day(time: Nanos) -> String {

@@ -90,7 +90,7 @@ impl HealthState {
             for (name, tool) in &mut history.tools {
                 outages::track(tool, settings.tool_limits(service, Some(name)));
             }
-            outages::end_repaired(history);
+            outages::join_incidents(history, settings.tool_limits(service, None));
         }
         self.history.expire(now, limits.tool_rule_window());
         let tools = self.history.services.values_mut().flat_map(|service| service.tools.values_mut());

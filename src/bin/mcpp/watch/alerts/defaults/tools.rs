@@ -115,16 +115,18 @@ pub(super) fn failing_resolution(instance: &Instance, facts: &RuleFacts<'_>) -> 
             if tool.last_success > instance.alert.starts_at { "works again" } else { "has no more calls" };
         return Some(about(&service, &format!("{} {outcome}.", tool_name(name))));
     };
-    let all = Vec::from_iter(incidents::outages_with(history, outage));
+    let (tools, all): (Vec<_>, Vec<_>) = incidents::tools_with(history, outage).into_iter().unzip();
     let (subject, [works, has]) = match all.len() {
         1 => (tool_name(name).to_owned(), ["works", "has"]),
         tools => (format!("{tools} tools"), ["work", "have"]),
     };
-    let outcome = if outage.is_over || tool.last_success >= tool.last_failure {
-        format!("{works} again")
-    } else {
-        format!("{has} not failed since {}", past_time(tool.last_failure, facts.health.now))
-    };
+    let outcome =
+        if tools.iter().zip(&all).all(|(tool, own)| own.is_over || tool.last_success >= tool.last_failure) {
+            format!("{works} again")
+        } else {
+            let last_failure = tools.iter().map(|tool| tool.last_failure).max()?;
+            format!("{has} not failed since {}", past_time(last_failure, facts.health.now))
+        };
 
     let others = all.iter().filter(|other| !std::ptr::eq(**other, outage));
     let start = others.map(|other| other.since).fold(instance.alert.starts_at, i64::min);
