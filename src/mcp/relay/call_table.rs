@@ -858,7 +858,7 @@ impl<R: Reporter> CallTable<R> {
         let is_tools_text = end.code.is_none() && end.status.is_some_and(|status| status.is_success());
         let text = if is_tools_text { &[] } else { end.text };
         if call.progress.excuses(end.error)
-            || call.leads_to_handshake(&end)
+            || call.leads_to_handshake(&end, self.speaks_stateless)
             || end.error.is_some() && self.is_outside_session(call, end.status, text)
         {
             self.withdraw(serial);

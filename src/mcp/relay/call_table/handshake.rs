@@ -9,7 +9,7 @@ use hyper::StatusCode;
 
 use super::{Call, CallEnd, CallTable, Notice, Reporter, Scope, label};
 use crate::base::event::ErrorClass;
-use crate::base::event::error_class::METHOD_NOT_FOUND;
+use crate::base::event::error_class::{INVALID_PARAMS, METHOD_NOT_FOUND};
 use crate::mcp::calls::conversation::INITIALIZED;
 use crate::mcp::calls::conversation::starts::ProblemKind;
 use crate::mcp::relay::scanner::Message;
@@ -54,14 +54,17 @@ impl Opening {
 
 impl Call {
     /// Whether this is an older server's reaction to [`DISCOVER`], after which a client sends `initialize`.
-    pub(super) fn leads_to_handshake(&self, end: &CallEnd<'_>) -> bool {
+    pub(super) fn leads_to_handshake(&self, end: &CallEnd<'_>, speaks_stateless: bool) -> bool {
         let has_exited = end.error == Some(ErrorClass::Lost) && self.scope == Scope::Process;
         let is_refused = end
             .status
             .is_some_and(|status| status.is_client_error() && !matches!(status.as_u16(), 401 | 403 | 429));
-        // The SDKs have no common code for it.
-        let has_error = end.code.is_some_and(|code| code != INTERNAL_ERROR)
-            && end.status.is_none_or(|status| status.is_success());
+        let has_error = match end.code {
+            None | Some(INTERNAL_ERROR) => false,
+            Some(METHOD_NOT_FOUND | INVALID_PARAMS) => true,
+            // The SDKs have no common code for it.
+            Some(_) => !speaks_stateless && end.status.is_none_or(|status| status.is_success()),
+        };
         self.method == DISCOVER && (has_exited || is_refused || has_error)
     }
 
