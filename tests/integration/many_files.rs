@@ -102,3 +102,22 @@ fn stop_before_the_first_read_keeps_the_start_positions() {
     folder.run().args(["--once"]).output().assert_code(0);
     folder.wait_for(FILES..FILES + 10);
 }
+
+#[test]
+fn files_with_large_windows_take_turns_but_still_merge_in_time_order() {
+    let dir = test_dir();
+    for server in 0..5 {
+        let line =
+            |n| format!("2026-05-04T10:{:02}:{:02}.{server}Z INFO {}\n", n / 60, n % 60, 5 * n + server);
+        let text = String::from_iter((0..3000).map(line));
+        write_file(
+            dir.path(),
+            &format!("server{server}.log.zst"),
+            zstd::encode_all(text.as_bytes(), 1).unwrap(),
+        );
+    }
+    let read = |args: &[&str]| mcpp(args).args([dir.path()]).args(["--format=json"]).output().assert_code(0);
+
+    assert_eq!(read(&["query", "stats count()"]).json(), [json!({ "count": 15_000 })]);
+    assert!(read(&["logs"]).messages().into_iter().eq((0..15_000).map(|n| n.to_string())));
+}

@@ -6,6 +6,8 @@
 use core::net::{Ipv4Addr, Ipv6Addr};
 use std::ops::Range;
 
+use crate::base::lexer::short_text::find_any;
+
 /// Besides `version`, these words announce one.
 const VERSION_WORDS: [&str; 4] = ["ver", "build", "firmware", "revision"];
 
@@ -14,19 +16,19 @@ const PRERELEASES: [&str; 4] = ["-alpha", "-beta", "-rc", "-SNAPSHOT"];
 
 /// Whether a text may have an address, whatever the escapes around it.
 pub fn may_be_in(text: &[u8]) -> bool {
-    runs(text, is_ipv6_byte).any(|run| {
-        let run = &text[run];
-        let count = |byte| memchr::memchr_iter(byte, run).count();
+    let may_be_ipv6 = |run: &[u8]| {
         run.len() >= "::1".len()
-            && (count(b'.') >= 3 || count(b':') >= 7 || run.windows(2).any(|pair| pair == b"::"))
-    })
+            && (run.windows(2).any(|pair| pair == b"::")
+                || run.iter().filter(|byte| **byte == b':').count() >= 7)
+    };
+    ipv4_runs(text).next().is_some() || ipv6_runs(text).any(|run| may_be_ipv6(&text[run]))
 }
 
 /// The addresses in a text without escapes. The IPv4 address at the end of an IPv6 address is listed too.
 pub fn find(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
-    let numbers = runs(text, is_ipv4_byte).flat_map(move |run| numbers_in(text, run));
+    let numbers = ipv4_runs(text).flat_map(move |run| numbers_in(text, run));
     let ipv4 = numbers.filter(move |run| is_ipv4_at(text, run));
-    ipv4.chain(runs(text, is_ipv6_byte).filter_map(move |run| ipv6_in(text, run)))
+    ipv4.chain(ipv6_runs(text).filter_map(move |run| ipv6_in(text, run)))
 }
 
 /// Whether a field has a version that looks like an address.
@@ -42,14 +44,42 @@ fn is_ipv6_byte(byte: u8) -> bool {
     byte.is_ascii_hexdigit() || matches!(byte, b':' | b'.')
 }
 
-/// The longest runs of some bytes, without the dots at their ends.
-fn runs(text: &[u8], is_member: impl Fn(u8) -> bool) -> impl Iterator<Item = Range<usize>> {
-    let mut at = 0;
+fn ipv4_runs(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
+    runs(text, is_ipv4_byte, b'.', 3)
+}
+
+fn ipv6_runs(text: &[u8]) -> impl Iterator<Item = Range<usize>> {
+    runs(text, is_ipv6_byte, b':', 2)
+}
+
+/// The longest runs of some bytes that have a separator at least `least` times, without the dots at their ends.
+fn runs(
+    text: &[u8],
+    is_member: impl Fn(u8) -> bool,
+    separator: u8,
+    least: usize,
+) -> impl Iterator<Item = Range<usize>> {
+    let mut end = 0;
     std::iter::from_fn(move || {
-        let start = at + text[at..].iter().position(|byte| is_member(*byte) && *byte != b'.')?;
-        at = start + text[start..].iter().take_while(|byte| is_member(**byte)).count();
-        let dots = text[start..at].iter().rev().take_while(|byte| **byte == b'.').count();
-        Some(start..at - dots)
+        loop {
+            let first = end + find_any(&text[end..], [separator])?;
+            let mut separators = 0;
+            end = first;
+            while let Some(byte) = text.get(end).filter(|byte| is_member(**byte)) {
+                separators += usize::from(*byte == separator);
+                end += 1;
+            }
+            if separators < least {
+                continue;
+            }
+
+            let start = first - text[..first].iter().rev().take_while(|byte| is_member(**byte)).count();
+            let run = &text[start..end];
+            let is_inner = |byte: &u8| *byte != b'.';
+            if let Some((from, last)) = run.iter().position(is_inner).zip(run.iter().rposition(is_inner)) {
+                return Some(start + from..start + last + 1);
+            }
+        }
     })
 }
 

@@ -77,6 +77,9 @@ impl PartitionObserver for StartupBarrier {
     fn is_merged(&self) -> bool {
         self.shared.sinks.iter().any(|sink| sink.wants_watermarks)
     }
+    fn has_aggregator(&self) -> bool {
+        !self.shared.aggregates.is_empty()
+    }
     fn is_full(&self) -> bool {
         self.shared.aggregates.is_full()
     }

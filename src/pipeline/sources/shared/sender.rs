@@ -188,6 +188,10 @@ pub trait PartitionObserver: Send + Sync {
     fn is_merged(&self) -> bool {
         false
     }
+    /// Whether a branch has an aggregator.
+    fn has_aggregator(&self) -> bool {
+        false
+    }
     /// Whether a sink's queue of emitted events is full, so that reading must pause.
     fn is_full(&self) -> bool {
         false
@@ -415,6 +419,11 @@ impl SourceSender {
     /// Whether a sink's queue is full, so that no buffer permits are granted.
     pub fn is_full(&self) -> bool {
         self.shared.observer.is_full()
+    }
+
+    /// Whether the partitions must advance together, because a merge or an aggregator's windows wait for each.
+    pub fn reads_abreast(&self) -> bool {
+        self.shared.observer.is_merged() || self.shared.observer.has_aggregator()
     }
 
     /// Whether the budget is used up, so that partitions must take turns.

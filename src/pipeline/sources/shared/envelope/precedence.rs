@@ -20,6 +20,10 @@ use crate::base::lexer::short_text::lossy_str;
 /// The most envelopes around one line.
 const MAX_ENVELOPES: usize = 3;
 
+/// One row in so many is enough to recognise an application's own log, which a folder may have by the thousand. It is a prime, so
+/// that rows which take turns are all seen.
+const GLANCE_STEP: usize = 13;
+
 /// Fewer lines may start with another level than their row's by chance, as `DEBUG mode is forbidden` does.
 const MIN_CONTRADICTIONS: usize = 3;
 
@@ -56,6 +60,12 @@ fn decide_field(
 impl SampledForm {
     /// Returns `None` for an ordinary log.
     pub fn infer(rows: &[&[u8]], named: &EnvelopeFields) -> Option<SampledForm> {
+        if *named == EnvelopeFields::default() && rows.len() > 4 * GLANCE_STEP {
+            let few = Vec::from_iter(rows.iter().copied().step_by(GLANCE_STEP));
+            if Sample::new(&few).has_only_whole_records() {
+                return None;
+            }
+        }
         SampledForm::infer_nested(rows, named, MAX_ENVELOPES)
     }
 

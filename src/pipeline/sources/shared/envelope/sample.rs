@@ -14,6 +14,7 @@ use super::text_header::{self, MAX_LEADING_LINES};
 use crate::base::event::{Level, json};
 use crate::base::lexer::export_line::{is_whole_export_line, starts_like_export};
 use crate::base::lexer::short_text::lossy_str;
+use crate::base::lexer::timestamp::{LineTime, parse_time};
 use crate::base::masking::secret_names::{NameKind, kind_of};
 use crate::base::sorting::{IntoMap as _, SharedSort as _};
 use crate::pipeline::grammar::key_aliases::{KeyRole, role};
@@ -73,10 +74,20 @@ impl Sample {
     }
 
     pub fn is_an_applications_log(&self) -> bool {
-        let is_own = |row: &SampledRow| {
-            of_record(&lossy_str(&row.text)).is_some_and(|record| is_applications_record(&record.fields))
+        self.listed.is_none() && 2 * self.count(SampledRow::is_an_applications) > self.rows.len()
+    }
+
+    /// Whether every row is an application's record with a time, a level and a message, so that nothing is left to guess.
+    pub fn has_only_whole_records(&self) -> bool {
+        let is_whole = |row: &SampledRow| {
+            let mut times =
+                row.fields.iter().filter(|(name, _)| matches!(role(name.as_bytes()), Some(KeyRole::Time(_))));
+            row.own.level.is_some()
+                && times.any(|(_, value)| matches!(parse_time(&value.text), Some(LineTime::Known(_))))
+                && row.has_role(|role| matches!(role, KeyRole::Message(_)))
+                && row.is_an_applications()
         };
-        self.listed.is_none() && 2 * self.count(is_own) > self.rows.len()
+        self.listed.is_none() && !self.rows.is_empty() && self.rows.iter().all(is_whole)
     }
 
     pub fn has_messages(&self) -> bool {
@@ -135,6 +146,10 @@ impl SampledRow {
             all.truncate(MAX_SAMPLED_FIELDS);
         }
         SampledRow { text, fields: all.into_map(), own }
+    }
+
+    fn is_an_applications(&self) -> bool {
+        of_record(&lossy_str(&self.text)).is_some_and(|record| is_applications_record(&record.fields))
     }
 
     pub fn value(&self, name: &str) -> Option<&[u8]> {

@@ -55,10 +55,18 @@ impl TimePlace {
     fn falls_in(&self, rows: &[&[u8]]) -> Option<bool> {
         let mut state = ZoneState::default();
         let to_time = |found| resolve(found, NO_TIME, time::process_start(), None, &mut state).0;
-        let times = Vec::from_iter(rows.iter().filter_map(|row| self.read(row)).filter_map(to_time));
+        let mut times = rows.iter().filter_map(|row| self.read(row)).filter_map(to_time);
 
-        let rises = times.windows(2).filter(|pair| pair[0] < pair[1]).count();
-        let falls = times.windows(2).filter(|pair| pair[0] > pair[1]).count();
+        let (mut rises, mut falls) = (0, 0);
+        let mut previous = times.next()?;
+        // After so many rises, the other rows cannot change the answer.
+        while 4 * rises < rows.len()
+            && let Some(time) = times.next()
+        {
+            rises += usize::from(previous < time);
+            falls += usize::from(previous > time);
+            previous = time;
+        }
         (rises + falls > 0).then_some(falls > 1 && falls > 3 * rises)
     }
 }

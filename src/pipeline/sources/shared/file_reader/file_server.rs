@@ -67,6 +67,9 @@ const WAIT_PER_TAIL: Duration = Duration::from_micros(10);
 /// Number of partitions read concurrently in `once` mode. Each has an open file.
 const CONCURRENT_PARTITIONS: usize = 512;
 
+/// Of these, so many may have a decompressor with a window of up to 128 MiB, unless they must advance together.
+const CONCURRENT_WINDOWS: usize = 2;
+
 /// More partitions are started after this long without progress, because a sink may be waiting for one of them.
 const STALL_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -316,6 +319,10 @@ impl TailSlot {
         limits.is_near() && !self.tail.target.tracks_streams || limits.is_reached()
     }
 
+    fn may_need_window(&self) -> bool {
+        self.tail.target.path.extension().is_some_and(|ending| ending == "zst" || ending == "xz")
+    }
+
     fn can_step(&self) -> bool {
         match self.state {
             SlotState::Ready | SlotState::Polled => true,
@@ -464,12 +471,26 @@ impl FileServer {
         }
     }
 
+    /// Wakes the next tails that wait for their turn.
+    fn start_more(&mut self, cx: &TailContext<'_>, concurrency: usize) {
+        while self.awake.len() < concurrency
+            && let Some(next) = self.tails.get(self.started)
+        {
+            if cx.once && next.may_need_window() && !cx.sender.reads_abreast() {
+                let windows = self.awake.iter().filter(|at| self.tails[**at].may_need_window());
+                if windows.count() >= CONCURRENT_WINDOWS {
+                    return;
+                }
+            }
+            self.awake.push(self.started);
+            self.started += 1;
+        }
+    }
+
     /// Steps each tail that has work, with up to `concurrency` awake. Returns whether any made progress, or `None` on
     /// shutdown.
     fn read_round(&mut self, cx: &TailContext<'_>, concurrency: usize) -> Option<bool> {
-        let more = concurrency.saturating_sub(self.awake.len()).min(self.tails.len() - self.started);
-        self.awake.extend(self.started..self.started + more);
-        self.started += more;
+        self.start_more(cx, concurrency);
         let (mut progress, mut closed) = (false, false);
         for turn in 0..self.awake.len() {
             let at = self.awake[turn];

@@ -177,6 +177,9 @@ impl<'a> Expansion<'a> {
             "1" | "2" | "3" | "4" | "5" | "6" | "7" | "8" | "9" | "k" | "g" => {
                 return Err(error(escape, "back references are not supported", "repeat the group's pattern"));
             }
+            // Look-around stays out of the first search, whose automaton cannot decide a word's boundary beyond ASCII.
+            "b" if self.class_depth == 0 => self.regex.push_str(r"(?!\B)"),
+            "B" if self.class_depth == 0 => self.regex.push_str(r"(?!\b)"),
             _ => self.regex.push_str(escape),
         }
         Ok(escape.len())
