@@ -106,6 +106,8 @@ pub struct ToolTotals {
 /// How long windows are kept.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct WindowRetention {
+    /// For the requests in access logs.
+    pub access: Nanos,
     /// For [`DeploymentActivity::recent`].
     pub sums: Nanos,
     /// For [`DeploymentActivity::tools_after`], whose windows are much larger.
@@ -224,7 +226,7 @@ impl Deployments {
         self.deployments.retain(|_, own| {
             let needs_room = is_crowded || own.totals.len() >= MAX_TOOLS;
             expire(&mut own.recent, now - retention.sums);
-            expire(&mut own.access, now - retention.sums);
+            expire(&mut own.access, now - retention.access);
             expire(&mut own.relayed, now - retention.tools);
             own.log.evidence.expire(now - EVIDENCE_RETENTION);
             own.log.refused.expire(now - EVIDENCE_RETENTION);

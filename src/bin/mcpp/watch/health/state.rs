@@ -95,8 +95,8 @@ impl HealthState {
         self.history.expire(now, limits.tool_rule_window());
         let tools = self.history.services.values_mut().flat_map(|service| service.tools.values_mut());
         tools.for_each(|tool| Slowdown::track(tool, limits.slower, now));
-        let sums = shown.sums.max(limits.tool_window).max(limits.tool_rule_window());
-        self.activity.expire(now, WindowRetention { sums, ..shown });
+        let sums = shown.sums.max(limits.tool_window);
+        self.activity.expire(now, WindowRetention { sums, access: limits.tool_rule_window(), ..shown });
     }
 
     /// Adds all windows at once, for a view that shows calls as they arrive.

@@ -771,7 +771,8 @@ fn removed_containers_leave_the_state_and_a_quiet_one_stays() {
     assert_eq!(host.evaluator.state.health.activity.deployments.len(), 501);
     host.wait(2);
     assert_eq!(host.evaluator.state.health.activity.deployments[&"web".into()].totals["search"].calls, 1);
-    assert!(serde_json::to_vec(host.evaluator.state()).unwrap().len() < 4_000);
+    let saved = serde_json::to_string(host.evaluator.state()).unwrap();
+    assert!(saved.len() < 3_500, "{saved}");
 }
 
 impl Host {

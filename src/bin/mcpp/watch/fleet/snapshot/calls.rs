@@ -17,7 +17,7 @@ pub(crate) const CHART_MINUTES: usize = 60;
 
 /// The windows that the chart and the table need.
 pub(crate) const SHOWN: WindowRetention =
-    WindowRetention { sums: CHART_MINUTES as Nanos * MINUTE, tools: DISPLAY_WINDOW, removed: 0 };
+    WindowRetention { sums: CHART_MINUTES as Nanos * MINUTE, tools: DISPLAY_WINDOW, removed: 0, access: 0 };
 
 /// Tools with a row of their own, because callers can invent any number of names.
 pub(crate) const MAX_TOOL_ROWS: usize = 200;
