@@ -119,10 +119,10 @@ fn a_cancellation_pages_only_after_the_usual_duration() {
 }
 
 #[test]
-fn error_texts_are_failures_unless_the_tool_is_named_for_them() {
+fn error_texts_warn_unless_the_tool_is_named_for_them() {
     let marked = || with(success(), json!({ "mcpp.result.error_mark": true }));
-    assert_eq!(changes("{}", 60, |step| if step < 10 { success() } else { marked() }), [PAGE]);
-    assert_eq!(changes("{}", 60, |_| marked()), [PAGE]);
+    assert_eq!(changes("{}", 60, |step| if step < 10 { success() } else { marked() }), [WARNING]);
+    assert_eq!(changes("{}", 60, |_| marked()), [WARNING]);
     assert_eq!(changes("{}", 60, |_| with(marked(), json!({ "gen_ai.tool.name": "getLastError" }))), [""; 0]);
 }
 

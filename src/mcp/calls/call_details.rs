@@ -15,6 +15,8 @@ pub struct CallDetails {
     pub about_input: u64,
     /// Those that it has caused by leaving.
     pub early: u64,
+    /// Those that only the words of a result show.
+    pub error_texts: u64,
     /// The rejected answers that one of the official clients may accept.
     pub tolerated: u64,
     /// The users whose calls have failed.
@@ -26,6 +28,7 @@ impl CallDetails {
     pub(super) fn add(&mut self, other: &CallDetails) {
         self.about_input += other.about_input;
         self.early += other.early;
+        self.error_texts += other.error_texts;
         self.tolerated += other.tolerated;
         self.users.add(&other.users);
     }

@@ -23,7 +23,7 @@ use super::tool_events::ToolEvent;
 use crate::base::event::field::USER_ID;
 use crate::base::event::reducer::Reducer;
 use crate::base::event::time::MAX_MTIME_LAG;
-use crate::base::event::tool_calls::TOLERATED;
+use crate::base::event::tool_calls::{ERROR_MARK, TOLERATED};
 use crate::base::event::{
     Batch, DAY, ErrorClass, Event, Field, HOUR, Level, NO_TIME, Nanos, OutputStream, Row, RowFlags, SECOND,
     ServerId, Signals, Value,
@@ -223,6 +223,7 @@ fn add_call(counts: &mut ToolCounts, batch: &Batch, event: &ToolEvent, time: Nan
     let reason = || CallLine::from_event(&Event { batch, index: event.index }).reason;
     if own.failures > 0 {
         let member = |key: &str| batch.own_value(&batch.rows[event.index], key.as_bytes());
+        own.details.error_texts = u64::from(member(ERROR_MARK) != Value::Missing);
         own.details.tolerated = u64::from(member(TOLERATED) != Value::Missing);
         if let Value::Text(user) | Value::Escaped(user) = member(USER_ID) {
             own.details.users = Users::named(user);

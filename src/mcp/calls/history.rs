@@ -95,6 +95,9 @@ pub struct ToolHistory {
     total_about_input: i64,
     /// The calls of the outages that are no part of its usual past.
     pub unusual: Tally,
+    /// In the state of 0.6.0, the latest results if they were error texts. Its windows have them as successes.
+    #[serde(default, rename = "marked_in_a_row", skip_serializing)]
+    uncounted_error_texts: Option<ErrorStreak>,
     /// The end of the latest window with a failure.
     pub last_failure: Nanos,
     /// The end of the latest window with a success.
@@ -568,6 +571,23 @@ impl ToolHistory {
             streak.rejected += counts.rejected;
             streak.rejected_as = counts.rejected_as.or(streak.rejected_as);
         }
+    }
+
+    /// Migrates a state that has error texts as successes.
+    pub fn count_stored_error_texts(&mut self) {
+        let Some(ErrorStreak { since, until, failures: mut left, .. }) = self.uncounted_error_texts.take()
+        else {
+            return;
+        };
+        for (end, counts) in self.windows.range_mut(since..).take_while(|(end, _)| **end <= until) {
+            let count = left.min(counts.ended().saturating_sub(counts.errors()));
+            left -= count;
+            counts.failures += count;
+            counts.details.error_texts += count;
+            counts.first_failure = counts.first_failure.or((count > 0).then_some(*end));
+            self.total_failures += count.cast_signed();
+        }
+        self.last_failure = self.last_failure.max(until);
     }
 
     /// Whether its latest outage began at this time.

@@ -124,10 +124,12 @@ impl Deployer {
     ) -> Result<(), DeployError> {
         let files = haproxy::files(group, state, purpose);
         self.upload(&balancer_name(group), group, &files, ".next").await?;
-        let moves = files.map(|(name, _)| format!("mv -f {name}.next {name}")).join(" && ");
-        self.configure(group, &format!("cd {BALANCER_DIR} && haproxy -c -f {CONFIG}.next && {moves}"), lock)
-            .await
-            .map(drop)
+
+        // The check of the new settings loads the filter, whose functions they may use.
+        let [filter, names, config] = files.map(|(name, _)| format!("mv -f {name}.next {name}"));
+        let script =
+            format!("cd {BALANCER_DIR} && {filter} && haproxy -c -f {CONFIG}.next && {names} && {config}");
+        self.configure(group, &script, lock).await.map(drop)
     }
 
     /// Replaces the saved state in one step, then applies it. Returns the new status.

@@ -85,7 +85,7 @@ fn outcome_filter() -> String {
     include_str!("outcome.lua").replace("{phrases}", &phrases.join(", "))
 }
 
-/// The balancer's files by name, [`CONFIG`] last.
+/// The balancer's files by name: the filter, the replicas' names and [`CONFIG`].
 pub fn files(group: &str, state: &GroupState, purpose: Purpose<'_>) -> [(&'static str, String); 3] {
     let adopted = state.adopted_port.filter(|port| *port != PORT).map(|port| format!(",:{port}"));
     let peer_port = if state.adopted_port == Some(PEER_PORT) { PEER_PORT + 1 } else { PEER_PORT };

@@ -88,6 +88,7 @@ impl HealthState {
         let (limits, shown) = (&settings.limits, settings.shown);
         for (service, history) in &mut self.history.services {
             for (name, tool) in &mut history.tools {
+                tool.count_stored_error_texts();
                 outages::track(tool, settings.tool_limits(service, Some(name)));
             }
             outages::join_incidents(history, settings.tool_limits(service, None));

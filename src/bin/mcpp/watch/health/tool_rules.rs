@@ -118,7 +118,13 @@ fn outage(facts: &Facts<'_>, service: &Service, name: &str, tool: &ToolHistory) 
         count(own.failures.unsigned_abs(), "time")
     };
     let problem = format!("fails, {share} since {}", past_time(since, facts.now));
-    let severity = if outage.urgency.pages() { Severity::Failing } else { Severity::Warning };
+
+    // That a result's words mean a failure is a guess, which wakes nobody.
+    let error_texts: u64 = tool.after(start - 1).map(|counts| counts.details.error_texts).sum();
+    let failures: u64 = tool.after(start - 1).map(|counts| counts.failures).sum();
+    let is_guess =
+        10 * error_texts > 9 * failures && !facts.settings.tool_limits(service, Some(name)).is_custom();
+    let severity = if outage.urgency.pages() && !is_guess { Severity::Failing } else { Severity::Warning };
     let found = about_tool(Rule::ToolFailing, severity, service, name, &problem);
     Some(account.explain(Finding { since: Some(outage.since), ..found }))
 }
