@@ -218,6 +218,7 @@ const LACKS: &[&str] = &[
     "no saved data",
     "no pipeline `",
     "monitor: not running",
+    "no monitor has run",
     // The examples' server is `node server.js`.
     "node",
 ];

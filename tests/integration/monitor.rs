@@ -269,7 +269,11 @@ alerts:
     let export =
         mcpp(["logs", server.name(), "--format=json", "--host", fleet.engine.host()]).output().stdout;
     let tested = backtest(fleet.dir.path(), &format!("evaluation_interval: 1s{rules}"), export);
-    let [live, tested] = [live, tested].map(|timeline| {
+    let [live, tested] = [live, tested].map(|mut timeline| {
+        // The id of an incident depends on the container's team, which an export lacks.
+        for annotations in timeline.iter_mut().filter_map(|one| one.get_mut("annotations")?.as_object_mut()) {
+            annotations.remove("mcpp_incident");
+        }
         let transitions = timeline.iter().filter(|one| one["event"] != "would_send");
         transitions
             .map(|one| ["time", "event", "rule", "annotations"].map(|key| one[key].to_string()))

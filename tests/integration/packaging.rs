@@ -301,5 +301,5 @@ fn static_proxy_finds_its_server_by_name_and_counts_for_it() {
     let metrics = run("metrics");
     let counts = ["mcp_tool_calls_total", "mcp_tool_errors_total", "mcp_tool_duration_seconds_count"];
     assert_eq!(counts.map(|name| sum(&metrics, name, server.name())), [12.0, 8.0, 12.0], "{metrics}");
-    assert!(run("status").contains("8 of 12 tool calls failed"));
+    assert!(run("status").contains("break fails, 8 of 8"));
 }
